@@ -14,10 +14,10 @@ import grpc
 from dwctl.context import ClusterContext
 from dwctl.credentials import load_credentials, read_authority, read_token
 from dwctl.dial import Dial
-from dwctl.dry_run import withhold
+from dwctl.dry_run import stop_if_dry_run
 from dwctl.invocation import current
 from dwctl.output import chosen_output
-from dwctl.releases import is_before, mismatch, unknown_call
+from dwctl.releases import describe_release_mismatch, is_before, unknown_call
 from dwctl.services import Services
 from dwctl.trust import learn_authorities
 from dwd.base import limits, wire
@@ -58,13 +58,13 @@ class AdminClient(Services):
 
         Raises DwError, in particular OutcomeUnknown if no reply arrives. Raises Withheld in a dry run.
         """
-        withhold(request)
+        stop_if_dry_run(request)
         try:
             return method(request, timeout=seconds)
         except grpc.RpcError as error:
             raise translate(error, changing=True, version=self.version) from error
         except KeyboardInterrupt:
-            chosen_output().interrupted(
+            chosen_output().report_interrupt(
                 "the change may or may not have been applied", "check whether it was applied before you retry"
             )
             raise
@@ -112,7 +112,7 @@ def connect(context: ClusterContext, since: str = "", *, warned: set[str] | None
     fenced: list[str] = []
     too_old: list[str] = []
     with closing(Dial(addresses, credentials, channel_options())) as dial:
-        for node in dial.answering():
+        for node in dial.find_responsive_nodes():
             # A node that holds nothing yet says 0 and is passed over too: another one knows more.
             if context.recovery_epoch and node.epoch < context.recovery_epoch:
                 fenced.append(node.address)
@@ -121,7 +121,7 @@ def connect(context: ClusterContext, since: str = "", *, warned: set[str] | None
                 too_old.append(node.address)
                 continue
             learn_authorities(context, node.authorities)
-            if (warning := mismatch(node.version)) and warning not in warned:
+            if (warning := describe_release_mismatch(node.version)) and warning not in warned:
                 warned.add(warning)
                 chosen_output().note(warning)
             yield AdminClient(node.channel, node.address, context, node.version)

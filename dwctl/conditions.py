@@ -16,7 +16,7 @@ from dwctl.session import STATUS_SECONDS, Client, cluster_status
 from dwctl.upgrades.discovery import upgrade_status
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
-from dwd.base.quantities import parse_duration, plain_duration
+from dwd.base.quantities import normalize_duration, parse_duration
 from dwd.base.units import counted, first_few, format_duration
 
 
@@ -38,7 +38,7 @@ def parse_condition(text: str) -> Look:
         if match := re.fullmatch(pattern, text, re.IGNORECASE):
             *names, last = match.groups()
             with suppress(InvalidArgument):
-                return _bind_arguments(check, (*names, plain_duration(last) if "TIME" in form else last.lower()))
+                return _bind_arguments(check, (*names, normalize_duration(last) if "TIME" in form else last.lower()))
     raise InvalidArgument(
         "dwctl.condition", f"invalid condition: {text[:80]!r}", hint=f"use one of: {'  '.join(FORMS)}"
     )

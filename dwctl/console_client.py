@@ -11,7 +11,7 @@ from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Any
 from urllib.parse import urlencode, urlsplit
 
-from dwctl.files import blaming
+from dwctl.files import convert_file_errors
 from dwd.base.errors import DwError, Unauthenticated, Unavailable
 from dwd.base.units import KIB
 from dwd.base.user_files import read_keys
@@ -24,7 +24,7 @@ ANSWER_BYTES_MAX = 256 * KIB
 def client_tls(ca_file: str | None) -> ssl.SSLContext:
     if ca_file is None:
         return client_context()
-    with blaming(ca_file):
+    with convert_file_errors(ca_file):
         return client_context(read_keys(ca_file, required=True))
 
 

@@ -52,7 +52,7 @@ class ClusterContext:
         """The highest recovery epoch seen. Nodes with a lower epoch were excluded by a quorum recovery."""
         return int(self.document.get("recovery_epoch", 0))
 
-    def reached_at(self, addresses: Iterable[str]) -> ClusterContext:
+    def with_addresses_first(self, addresses: Iterable[str]) -> ClusterContext:
         """Returns a copy of this context that tries `addresses` first."""
         entries = [NodeEntry(id="", name=address, grpc=address, s3="", admin="", data_dir="") for address in addresses]
         return replace(self, nodes=(*entries, *self.nodes))
@@ -157,7 +157,7 @@ def read_cluster(path: Path) -> ClusterContext:
         ) from error
 
 
-def learn(context: ClusterContext, found: Iterable[NodeEntry], *, recovery_epoch: int = 0) -> bool:
+def save_discovered_nodes(context: ClusterContext, found: Iterable[NodeEntry], *, recovery_epoch: int = 0) -> bool:
     """Saves new nodes, changed addresses and a newer recovery epoch to cluster.json. Nothing is removed.
 
     This lets dwctl reach the cluster when the original nodes are down, and skip nodes that a recovery excluded. Returns
@@ -184,7 +184,7 @@ def learn(context: ClusterContext, found: Iterable[NodeEntry], *, recovery_epoch
     return True
 
 
-def remember(name: str, cluster: Path) -> str:
+def save_current_context(name: str, cluster: Path) -> str:
     """Saves `cluster` as the current context and returns its name.
 
     Appends a number to `name` if another existing cluster already uses it.
@@ -221,7 +221,7 @@ def _is_free(name: str, cluster: Path) -> bool:
     return target == cluster.resolve() or not target.exists()
 
 
-def forget(cluster: Path) -> None:
+def remove_contexts_of(cluster: Path) -> None:
     """Removes the contexts that point at `cluster`."""
     for file in _list_context_files():
         try:
@@ -229,10 +229,10 @@ def forget(cluster: Path) -> None:
         except InvalidArgument:
             continue  # damaged, but it may belong to another cluster
         if matches:
-            forget_name(file.stem)
+            remove_context(file.stem)
 
 
-def forget_name(name: str) -> None:
+def remove_context(name: str) -> None:
     """Removes a context. If it was the current context, none is selected afterward."""
     home = config_home()
     (home / "contexts" / f"{name}.json").unlink(missing_ok=True)

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from dwctl.context import ClusterContext
 from dwctl.tables import when
 from dwd.base.errors import DwError, InvalidArgument, PermissionDenied, Unauthenticated
-from dwd.base.escaping import shell_word
+from dwd.base.escaping import quote_for_shell
 from dwd.base.frozen import frozen
 from dwd.base.user_files import read_keys
 
@@ -46,7 +46,7 @@ class Credentials:
     def seconds_left(self, now_ms: int) -> float:
         return (self.ends_unix_ms - now_ms) / 1000
 
-    def is_due(self, now_ms: int) -> bool:
+    def needs_renewal(self, now_ms: int) -> bool:
         """Returns whether to renew: two thirds of the lifetime have passed, or the authority was replaced."""
         past = (now_ms - self.begins_unix_ms) * 3 >= (self.ends_unix_ms - self.begins_unix_ms) * 2
         return past or not self.is_of_present_authority
@@ -239,6 +239,6 @@ def _read(path: Path, *, private: bool = False) -> bytes:
         raise PermissionDenied(
             "context.key_readable",
             f"{path} is readable by other users (mode {mode & 0o777:o}), who could use it to act as this operator",
-            hint=f"run chmod 600 {shell_word(path)}; if others may have read it, revoke this operator and add it again",
+            hint=f"run chmod 600 {quote_for_shell(path)}; if others may have read it, revoke this operator and add it again",
         )
     return content

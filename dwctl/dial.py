@@ -62,7 +62,7 @@ class Dial:
         self._tried_at = 0.0
         self._events: SimpleQueue[tuple[str, Any]] = SimpleQueue()
 
-    def answering(self) -> Iterator[Answering]:
+    def find_responsive_nodes(self) -> Iterator[Answering]:
         """Yields nodes as they respond. Stale nodes come last, because they allow only inspection."""
         stale = []
         for node in islice(self._answers(), len(self._untried)):

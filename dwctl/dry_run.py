@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from dwctl.invocation import current
 from dwd.base.documents import field_value
 from dwd.base.errors import InvalidArgument
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -32,10 +32,10 @@ class Withheld(Exception):
     def lines(self) -> Iterator[str]:
         yield f"would {self.would}"
         for name, value in self.details.items():
-            yield f"  {name}: {visible(value) if isinstance(value, str) else json.dumps(value)}"
+            yield f"  {name}: {escape_invisible(value) if isinstance(value, str) else json.dumps(value)}"
 
 
-def withhold(request: Message | Iterator[Message]) -> None:
+def stop_if_dry_run(request: Message | Iterator[Message]) -> None:
     """Raises Withheld in a dry run. For a stream, it shows the first message, which describes the upload.
 
     Raises InvalidArgument if --plan was given but no job plan has matched it.

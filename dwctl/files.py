@@ -14,7 +14,7 @@ BAD_FILE = "dwctl.file"
 
 
 @contextmanager
-def replacing(path: Path, *, mode: int = 0o644) -> Iterator[BinaryIO]:
+def replace_atomically(path: Path, *, mode: int = 0o644) -> Iterator[BinaryIO]:
     """Yields a stream that atomically replaces `path` on success. The file has `mode` from its creation."""
     scratch = path.parent / f".{path.name}.{os.getpid()}"
     scratch.unlink(missing_ok=True)
@@ -30,12 +30,12 @@ def replacing(path: Path, *, mode: int = 0o644) -> Iterator[BinaryIO]:
 
 def write_whole(path: Path, content: str, *, mode: int = 0o644) -> None:
     """Atomically replaces a file with the given text."""
-    with replacing(path, mode=mode) as stream:
+    with replace_atomically(path, mode=mode) as stream:
         stream.write(content.encode())
 
 
 @contextmanager
-def blaming(path: Path | str, *, code: str = BAD_FILE) -> Iterator[None]:
+def convert_file_errors(path: Path | str, *, code: str = BAD_FILE) -> Iterator[None]:
     """Converts an OSError into an InvalidArgument that names the operator's file."""
     try:
         yield

@@ -14,12 +14,12 @@ HANDLES = ("id", "job", "token", "secret")
 """The fields that --quiet prints for a single result. Scripts need them next, and some are shown only once."""
 
 
-def versioned(document: Mapping[str, Any]) -> dict[str, Any]:
+def with_schema_version(document: Mapping[str, Any]) -> dict[str, Any]:
     return {"schema_version": SCHEMA_VERSION, **document}
 
 
 def json_line(document: Mapping[str, Any]) -> str:
-    return json.dumps(versioned(document))
+    return json.dumps(with_schema_version(document))
 
 
 def yaml_text(document: Mapping[str, Any]) -> str:
@@ -30,9 +30,9 @@ def yaml_text(document: Mapping[str, Any]) -> str:
         """Writes a Decimal with all its digits, and otherwise the values that JSON has."""
 
     Dumper.add_representer(Decimal, lambda to, value: to.represent_scalar("tag:yaml.org,2002:float", f"{value:f}"))
-    return yaml.dump(_to_plain_data(versioned(document)), Dumper=Dumper, sort_keys=False, explicit_start=True).rstrip(
-        "\n"
-    )
+    return yaml.dump(
+        _to_plain_data(with_schema_version(document)), Dumper=Dumper, sort_keys=False, explicit_start=True
+    ).rstrip("\n")
 
 
 def _to_plain_data(value: object) -> object:
@@ -63,5 +63,5 @@ def flattened(document: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[s
             yield prefix + name, value if isinstance(value, str) else "" if value is None else json.dumps(value)
 
 
-def handles(document: Mapping[str, Any]) -> str:
+def format_quiet_fields(document: Mapping[str, Any]) -> str:
     return "\t".join(value for name in HANDLES if isinstance(value := document.get(name), str) and value)

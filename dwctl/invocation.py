@@ -61,7 +61,7 @@ def current() -> Invocation:
 
 
 @contextmanager
-def invoked(invocation: Invocation) -> Iterator[None]:
+def use_invocation(invocation: Invocation) -> Iterator[None]:
     _running.append(invocation)
     try:
         yield

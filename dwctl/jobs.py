@@ -19,7 +19,16 @@ import typer
 from dwctl.errors import JobFailed
 from dwctl.invocation import current
 from dwctl.output import Output, confirm
-from dwctl.plans import HASH_CHARS_SHOWN, Agreed, agreed_to, ask_plan, changed, plan_lines, plan_seconds, read_agreed
+from dwctl.plans import (
+    HASH_CHARS_SHOWN,
+    Agreed,
+    ask_plan,
+    plan_changed_error,
+    plan_lines,
+    plan_seconds,
+    read_agreed,
+    to_agreed_plan,
+)
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.views.job_display import Seen, Show, display
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, OutcomeUnknown, Unavailable
@@ -94,9 +103,9 @@ def run_job(
     for line in plan_lines(plan):
         (sink if flags.yes else sink.for_question()).note(line)
     confirm(f"{kind}: continue?", yes=flags.yes, name=destroys)
-    job = _start(client, request, agreed or (None if flags.yes else agreed_to(plan)), sink, wait=flags.wait)
+    job = _start(client, request, agreed or (None if flags.yes else to_agreed_plan(plan)), sink, wait=flags.wait)
     ended = follow_job(client, sink, job)
-    return concluded(ended, sink, more)
+    return print_job_result(ended, sink, more)
 
 
 def start_job(
@@ -118,7 +127,7 @@ def start_job(
     return _start(client, request, named or (Agreed(hash=agreed) if agreed else None), sink, wait=wait)
 
 
-def given(**arguments: str) -> dict[str, str]:
+def drop_empty(**arguments: str) -> dict[str, str]:
     """Returns the arguments of a job without those that were left empty."""
     return {name: value for name, value in arguments.items() if value}
 
@@ -126,11 +135,11 @@ def given(**arguments: str) -> dict[str, str]:
 def job_arguments(kind: str, typed: Mapping[str, str], sink: Output) -> dict[str, str]:
     """Normalizes the job's arguments, and prints how --at was interpreted. Raises InvalidArgument."""
     from dwctl.credentials import now_unix_ms
-    from dwd.base.instants import interpretation
-    from dwd.base.job_arguments import normalized
+    from dwd.base.instants import explain_parsed_time
+    from dwd.base.job_arguments import normalize_arguments
 
-    arguments = normalized(kind, typed, now_unix_ms())
-    if arguments.get("at") != typed.get("at") and (note := interpretation("--at", typed["at"], arguments["at"])):
+    arguments = normalize_arguments(kind, typed, now_unix_ms())
+    if arguments.get("at") != typed.get("at") and (note := explain_parsed_time("--at", typed["at"], arguments["at"])):
         sink.for_question().note(note)
     return arguments
 
@@ -141,9 +150,9 @@ def _match_plan_option(client: Client, plan: jobs_pb2.JobPlanInfo) -> Agreed | N
         return None
     named = read_agreed(current().plan)
     if not plan.hash.startswith(named.hash):
-        raise changed(client, named, plan)
+        raise plan_changed_error(client, named, plan)
     current().plan_matched = True
-    return agreed_to(plan)
+    return to_agreed_plan(plan)
 
 
 def _print_plan(plan: jobs_pb2.JobPlanInfo, sink: Output) -> None:
@@ -159,7 +168,7 @@ def submit_job(client: Client, request: jobs_pb2.StartJobRequest, agreed: Agreed
     except Conflict as error:
         if agreed is None or error.code != "job.plan_changed":
             raise
-        raise changed(client, agreed, ask_plan(client, request)) from error
+        raise plan_changed_error(client, agreed, ask_plan(client, request)) from error
     job: str = started.job
     if started.other_operator:
         raise Conflict(
@@ -186,14 +195,14 @@ def _start(
 
 
 def follow_job(client: Client, sink: Output, job: str) -> jobs_pb2.JobInfo:
-    """Shows a job's progress and returns its final state. Raises like `states`. An interrupt leaves it running."""
+    """Shows a job's progress and returns its final state. Raises like `watch_job_states`. An interrupt leaves it running."""
     last: jobs_pb2.JobInfo | None = None
     try:
         with display(sink) as show:
-            for last in states(client, job, show):
+            for last in watch_job_states(client, job, show):
                 show(Seen(job=last))
     except KeyboardInterrupt:
-        sink.interrupted(
+        sink.report_interrupt(
             f"{job} is still running",
             f"follow it with `dwctl job watch {job}`, or cancel it with `dwctl job cancel {job}`",
             job=job,
@@ -204,7 +213,7 @@ def follow_job(client: Client, sink: Output, job: str) -> jobs_pb2.JobInfo:
     return last
 
 
-def concluded(job: jobs_pb2.JobInfo, sink: Output, more: More | None = None) -> jobs_pb2.JobInfo:
+def print_job_result(job: jobs_pb2.JobInfo, sink: Output, more: More | None = None) -> jobs_pb2.JobInfo:
     """Prints a finished job's result. Raises like `require_done`."""
     require_done(job)
     document = {**as_document(job), **(more(job.job) if more else {})}
@@ -222,7 +231,9 @@ def require_done(job: jobs_pb2.JobInfo) -> None:
         raise Conflict("job.cancelled", f"{job.job} was cancelled", hint=see, job=job.job)
 
 
-def states(client: Client, job: str, show: Show, *, deadline: float | None = None) -> Iterator[jobs_pb2.JobInfo]:
+def watch_job_states(
+    client: Client, job: str, show: Show, *, deadline: float | None = None
+) -> Iterator[jobs_pb2.JobInfo]:
     """Yields each update of a job until it finishes, switching nodes if one fails.
 
     Raises NotFound; OutcomeUnknown with the job's id after --timeout, and when nobody answers for SILENT_SECONDS_MAX.

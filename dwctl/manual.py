@@ -35,7 +35,7 @@ def markdown(link: str) -> str:
     return sections(page)[section] if section else _read_page(page)
 
 
-def readable(link: str) -> str:
+def render_manual_page(link: str) -> str:
     """Returns the text for a terminal, in which a link to another page is the command that shows it."""
     page = link.partition("#")[0]
 

@@ -22,9 +22,9 @@ if TYPE_CHECKING:
 
 from dwctl import forms
 from dwctl.invocation import Form, current
-from dwctl.tables import Line, Table, laid_out, names, plain
+from dwctl.tables import Line, Table, lay_out_table, names, to_tsv_lines
 from dwd.base.errors import DwError, FieldValue, SafetyRefused
-from dwd.base.escaping import has_controls, visible, visible_lines
+from dwd.base.escaping import escape_invisible, escape_lines, has_controls
 from dwd.base.exits import report
 from dwd.base.terminal import has_colours, styled, width_of
 
@@ -58,7 +58,7 @@ class Output:
 
         return EscapingConsole()
 
-    def messages(self) -> Console:
+    def stderr_console(self) -> Console:
         from dwctl.rich_console import EscapingConsole
 
         return EscapingConsole(stderr=True)
@@ -76,7 +76,7 @@ class Output:
                 cells = dict(forms.flattened(document))
                 _print_csv(list(cells), [list(cells.values())])
             case Form.QUIET:
-                if handles := forms.handles(document):
+                if handles := forms.format_quiet_fields(document):
                     print_exact(handles)
 
     def table(self, found: Table, document: Mapping[str, Any]) -> None:
@@ -89,18 +89,18 @@ class Output:
             _print_csv([column.name for column in found.columns], found.rows)
         elif self.form is Form.QUIET:
             for name in names(found):
-                print_exact(visible(name) if sys.stdout.isatty() else name)
+                print_exact(escape_invisible(name) if sys.stdout.isatty() else name)
         elif not sys.stdout.isatty():
-            print_exact("\n".join(plain(found)))
+            print_exact("\n".join(to_tsv_lines(found)))
         elif found.rows:
-            self.lines(laid_out(found, width_of(sys.stdout)))
+            self.lines(lay_out_table(found, width_of(sys.stdout)))
         else:
             print_line(f"no {found.title}")
 
     def lines(self, lines: Iterable[Line]) -> None:
         """Prints lines for people that are laid out already, with their styles where the terminal has colours."""
         paint = styled if has_colours(sys.stdout) else lambda text, _style: text
-        print_styled("\n".join("".join(paint(visible(text), style) for text, style in line) for line in lines))
+        print_styled("\n".join("".join(paint(escape_invisible(text), style) for text, style in line) for line in lines))
 
     def page(self, lines: Iterable[str], tables: Sequence[Table], document: Mapping[str, Any]) -> None:
         """Prints sentences, then tables. CSV and --quiet show the first table alone."""
@@ -131,7 +131,7 @@ class Output:
             parts.BarColumn(),
             *counts,
             parts.TimeRemainingColumn(),
-            console=self.messages(),
+            console=self.stderr_console(),
             disable=self.as_json or not sys.stderr.isatty(),
             transient=True,
             # rich would send all that is printed meanwhile to stderr, and a file or a pipe would lack it.
@@ -141,7 +141,7 @@ class Output:
     def note(self, text: str) -> None:
         """Prints a note on stderr. CSV output gets notes too, because its rows cannot signal truncation."""
         if self.form in {Form.PEOPLE, Form.CSV}:
-            tell(text + "\n")
+            print_stderr(text + "\n")
 
     @contextmanager
     def steps(self) -> Iterator[Callable[[str], None]]:
@@ -151,8 +151,8 @@ class Output:
             return
         from rich.text import Text
 
-        with self.messages().status("starting") as status:
-            yield lambda text: status.update(Text(visible(text)))
+        with self.stderr_console().status("starting") as status:
+            yield lambda text: status.update(Text(escape_invisible(text)))
 
     def error(self, error: DwError) -> None:
         """Prints an error and its hint on stderr. With JSON or YAML output, it prints one line of JSON."""
@@ -160,14 +160,14 @@ class Output:
             fields = {"code": error.code, "message": error.message, "hint": error.hint, "retryable": error.retryable}
             sys.stderr.write(forms.json_line({"error": {**fields, "fields": error.fields}}) + "\n")
         else:
-            tell(report(error))
+            print_stderr(report(error))
 
-    def interrupted(self, message: str, hint: str = "", **fields: FieldValue) -> None:
+    def report_interrupt(self, message: str, hint: str = "", **fields: FieldValue) -> None:
         """Reports after Ctrl-C what keeps running, and how to follow it."""
         if self.form in DOCUMENTS:
             self.error(DwError("dwctl.interrupted", message, hint=hint, **fields))
         else:
-            tell(f"\n{message}{'; ' if hint else ''}{hint}\n")
+            print_stderr(f"\n{message}{'; ' if hint else ''}{hint}\n")
 
 
 def chosen_output() -> Output:
@@ -185,12 +185,12 @@ def _print_csv(header: list[str], rows: Sequence[Sequence[str]]) -> None:
 
 def print_csv(records: str) -> None:
     """Prints complete CSV records. Spreadsheet formulas are escaped unless raw CSV was requested."""
-    from dwd.base.formats.spreadsheets import guarded_csv
+    from dwd.base.formats.spreadsheets import escape_csv_formulas
 
-    print_exact(records if current().raw_csv else guarded_csv(records), end="")
+    print_exact(records if current().raw_csv else escape_csv_formulas(records), end="")
 
 
-def tell(text: str) -> None:
+def print_stderr(text: str) -> None:
     """Prints to stderr in every output format."""
     sys.stderr.write(fitted(text, sys.stderr))
     sys.stderr.flush()
@@ -202,9 +202,9 @@ def fitted(text: str, stream: TextIO) -> str:
     A pipe may end at a terminal, or in a file that is read again. There only text with control characters is escaped.
     """
     if not stream.isatty():
-        return visible_lines(text) if has_controls(text.replace("\r\n", "\n")) else text
+        return escape_lines(text) if has_controls(text.replace("\r\n", "\n")) else text
     width = width_of(stream)
-    return "".join(_wrap_line(line, width) for line in visible_lines(text).splitlines(keepends=True))
+    return "".join(_wrap_line(line, width) for line in escape_lines(text).splitlines(keepends=True))
 
 
 def _wrap_line(line: str, width: int) -> str:
@@ -232,7 +232,7 @@ def print_line(text: str) -> None:
 
 def print_exact(text: str, *, end: str = "\n") -> None:
     """Prints text that a program may read, or that is laid out already. No line of it is broken."""
-    print_styled(visible_lines(text) if sys.stdout.isatty() else text, end=end)
+    print_styled(escape_lines(text) if sys.stdout.isatty() else text, end=end)
 
 
 def print_styled(text: str, *, end: str = "\n") -> None:
@@ -275,11 +275,11 @@ def confirm(question: str, *, yes: bool, name: str = "", scripts_pass: bool = Fa
             hint="pass --yes to confirm, or --dry-run to see what would be done",
         )
     try:
-        tell(f"{question}\nType {visible(name)} to continue: " if name else f"{question} [y/N] ")
+        print_stderr(f"{question}\nType {escape_invisible(name)} to continue: " if name else f"{question} [y/N] ")
         answer = sys.stdin.readline().strip()
     except KeyboardInterrupt:
-        tell("\nnothing was changed\n")
+        print_stderr("\nnothing was changed\n")
         raise
-    if not (answer in {name, visible(name)} if name else answer.lower() in {"y", "yes"}):
+    if not (answer in {name, escape_invisible(name)} if name else answer.lower() in {"y", "yes"}):
         wanted = f"type {name}" if name else "answer y"
         raise SafetyRefused("dwctl.not_confirmed", "nothing was changed", hint=f"{wanted}, or pass --yes")

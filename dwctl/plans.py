@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.frozen import frozen
 from dwd.base.step_titles import step_title
 from dwd.base.units import MIB
@@ -49,13 +49,13 @@ def ask_plan(client: AdminClient, start: jobs_pb2.StartJobRequest) -> jobs_pb2.J
 
 def plan_lines(plan: jobs_pb2.JobPlanInfo) -> Iterator[str]:
     """Yields the plan's lines as shown for confirmation."""
-    yield from map(visible, plan.lines)
+    yield from map(escape_invisible, plan.lines)
     yield from plan.estimates
     yield from (f"warning: {line}" for line in plan.warnings)
     yield "steps: " + ", ".join(map(step_title, plan.steps))
 
 
-def agreed_to(plan: jobs_pb2.JobPlanInfo) -> Agreed:
+def to_agreed_plan(plan: jobs_pb2.JobPlanInfo) -> Agreed:
     return Agreed(hash=plan.hash, lines=_list_stable_lines(plan.lines, plan.warnings, plan.steps))
 
 
@@ -74,7 +74,7 @@ def read_agreed(given: str) -> Agreed:
     )
 
 
-def changed(client: AdminClient, agreed: Agreed, now: jobs_pb2.JobPlanInfo) -> Conflict:
+def plan_changed_error(client: AdminClient, agreed: Agreed, now: jobs_pb2.JobPlanInfo) -> Conflict:
     """Returns a Conflict that shows how the plan changed, and which running jobs may be the cause."""
     lines = _list_stable_lines(now.lines, now.warnings, now.steps)
     if agreed.lines is None:

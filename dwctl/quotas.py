@@ -57,7 +57,7 @@ def add_quota(app: typer.Typer, holder: str, *, about: str, example: str) -> Non
                 client.lifecycle_pb.ShowQuotaRequest(holder=holder, name=name, all_regions=all_regions),
             )
         scope = "across all regions" if all_regions else "in this cluster"
-        sink.value(as_document(info), f"{holder} {name} {scope}: {quota_words(info)}")
+        sink.value(as_document(info), f"{holder} {name} {scope}: {format_quota_usage(info)}")
         if info.uncounted_buckets:
             sink.note(f"buckets not counted because their regions are unreachable: {info.uncounted_buckets}")
 
@@ -71,7 +71,7 @@ def ask_bucket_quota(client: Client, name: str, *, all_regions: bool = False) ->
         return None
 
 
-def quota_words(found: lifecycle_pb2.QuotaInfo) -> str:
+def format_quota_usage(found: lifecycle_pb2.QuotaInfo) -> str:
     """Formats the current usage against the limits."""
     size = f"of {format_bytes(found.bytes)}" if found.bytes else "(no limit)"
     objects = f"of {found.objects:,} objects" if found.objects else "objects (no limit)"

@@ -9,7 +9,7 @@ from dwd.base.errors import VersionRefused
 from dwd.base.version import VERSION
 
 
-def mismatch(theirs: str) -> str:
+def describe_release_mismatch(theirs: str) -> str:
     """Returns a warning if the node's release differs by more than a patch, else nothing."""
     if not _parse_release(theirs) or _parse_release(theirs)[:2] == _parse_release(VERSION)[:2]:
         return ""

@@ -32,7 +32,7 @@ def renew_when_due(client: AdminClient, cluster: ClusterContext) -> None:
     """Renews the certificate if it is due, and ignores failures."""
     try:
         credentials = read_credentials(cluster)
-        if not credentials.is_due(now_unix_ms()) or _was_tried(cluster):
+        if not credentials.needs_renewal(now_unix_ms()) or _was_tried(cluster):
             return
         _record_attempt(cluster)
         renew(client, cluster, credentials, seconds=RENEW_SECONDS)

@@ -8,7 +8,7 @@ from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
 from rich.text import Text
 
-from dwd.base.escaping import visible_lines
+from dwd.base.escaping import escape_lines
 
 
 class EscapingConsole(Console):
@@ -18,8 +18,8 @@ class EscapingConsole(Console):
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
         """Escapes text before rich wraps it, so that its end is not cut off."""
         if isinstance(renderable, str):
-            renderable = visible_lines(renderable)
-        elif isinstance(renderable, Text) and visible_lines(renderable.plain) != renderable.plain:
-            pieces = [(visible_lines(segment.text), segment.style) for segment in renderable.render(self)]
+            renderable = escape_lines(renderable)
+        elif isinstance(renderable, Text) and escape_lines(renderable.plain) != renderable.plain:
+            pieces = [(escape_lines(segment.text), segment.style) for segment in renderable.render(self)]
             renderable = renderable.blank_copy().append_tokens(pieces)
         return super().render(renderable, options)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 
 import typer
 
-from dwctl.context import ClusterContext, NodeEntry, find_cluster, learn
+from dwctl.context import ClusterContext, NodeEntry, find_cluster, save_discovered_nodes
 from dwd.base import documents
 
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ class LazyClient:
 @contextmanager
 def admin(context: str | None, *, at: Iterable[str] = ()) -> Iterator[AdminClient]:
     """Connects to the selected cluster. `at` lists extra addresses to try first. Raises DwError."""
-    with connected(find_cluster(context).reached_at(at)) as client:
+    with connected(find_cluster(context).with_addresses_first(at)) as client:
         yield client
 
 
@@ -84,7 +84,7 @@ def cluster_status(client: AdminClient) -> admin_pb2.ClusterStatusReply:
         nodes = (
             NodeEntry(id=n.id, name=n.name, grpc=n.grpc, s3=n.s3, admin=n.admin, data_dir="") for n in status.nodes
         )
-        learn(client.cluster, nodes, recovery_epoch=status.recovery_epoch)
+        save_discovered_nodes(client.cluster, nodes, recovery_epoch=status.recovery_epoch)
     return status
 
 

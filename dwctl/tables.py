@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
 from typing import TYPE_CHECKING
 
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.frozen import frozen
-from dwd.base.terminal import columns_of, folded
+from dwd.base.terminal import display_width, wrap_to_width
 from dwd.base.units import format_time
 
 if TYPE_CHECKING:
@@ -128,11 +128,11 @@ def table(title: str, columns: Iterable[str | Column], rows: Iterable[Sequence[s
     return Table(title=title, columns=definitions, rows=tuple(tuple(row) for row in rows))
 
 
-def plain(found: Table) -> Iterator[str]:
+def to_tsv_lines(found: Table) -> Iterator[str]:
     """Yields tab-separated lines with all columns, names first. One row is one line."""
-    yield "\t".join(visible(column.name) for column in found.columns)
+    yield "\t".join(escape_invisible(column.name) for column in found.columns)
     for row in found.rows:
-        yield "\t".join(map(visible, row))
+        yield "\t".join(map(escape_invisible, row))
 
 
 def names(found: Table) -> list[str]:
@@ -147,12 +147,12 @@ def names(found: Table) -> list[str]:
     return [row[position] for row in found.rows]
 
 
-def shown(found: Table, width: int) -> tuple[int, ...]:
+def select_visible_columns(found: Table, width: int) -> tuple[int, ...]:
     """Returns the positions of the columns that a terminal of this width shows."""
     return _select_columns(found.columns, _measure_columns(found.columns, _escape_cells(found)), width)
 
 
-def laid_out(found: Table, width: int) -> list[Line]:
+def lay_out_table(found: Table, width: int) -> list[Line]:
     """Returns lines of at most `width` columns.
 
     Ranked columns are left out until the rest fits. Long text folds within its own column, and only there. Where even
@@ -175,7 +175,7 @@ def for_terminal(found: Table, width: int) -> Text:
     """Returns the table as a part of a page that rich draws."""
     from rich.text import Text
 
-    return Text("\n", no_wrap=True).join(Text.assemble(*line) for line in laid_out(found, width))
+    return Text("\n", no_wrap=True).join(Text.assemble(*line) for line in lay_out_table(found, width))
 
 
 def when(unix_ms: int) -> str:
@@ -183,18 +183,18 @@ def when(unix_ms: int) -> str:
     return format_time(unix_ms) if unix_ms else "-"
 
 
-def revoked(what: str) -> str:
+def add_revocation_warning(what: str) -> str:
     """Appends a warning that disconnected nodes still accept a revoked credential."""
     return f"{what}\na disconnected node still accepts it for reads that need no quorum, until it reconnects"
 
 
 def _escape_cells(source: Table) -> list[list[str]]:
     cut = [ID_CHARS if column.is_id else None for column in source.columns]
-    return [[visible(cell)[:end] for cell, end in zip(row, cut, strict=True)] for row in source.rows]
+    return [[escape_invisible(cell)[:end] for cell, end in zip(row, cut, strict=True)] for row in source.rows]
 
 
 def _measure_columns(columns: Sequence[Column], cells: Sequence[Sequence[str]]) -> list[int]:
-    return [max([len(column.name), *(columns_of(row[i]) for row in cells)]) for i, column in enumerate(columns)]
+    return [max([len(column.name), *(display_width(row[i]) for row in cells)]) for i, column in enumerate(columns)]
 
 
 def _total(sizes: Sequence[int]) -> int:
@@ -227,12 +227,12 @@ def _choose_style(column: Column, cell: str) -> str:
 
 
 def _render_row(columns: Sequence[Column], sizes: Sequence[int], cells: Line) -> Iterator[Line]:
-    parts = [folded(text, size) for (text, _), size in zip(cells, sizes, strict=True)]
+    parts = [wrap_to_width(text, size) for (text, _), size in zip(cells, sizes, strict=True)]
     for texts in zip_longest(*parts, fillvalue=""):
         line: Line = []
         gap = 0
         for column, size, text, (_, style) in zip(columns, sizes, texts, cells, strict=True):
-            free = size - columns_of(text)
+            free = size - display_width(text)
             before, after = (free, 0) if column.is_number else (0, free)
             gap += before
             if text:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from textwrap import fill
 
 from dwd.features.alerting.core.conditions.signal import Unit
-from dwd.features.alerting.core.rule import Rule, filled
+from dwd.features.alerting.core.rule import Rule, fill_template
 from dwd.features.alerting.rules.table import all_rules, rule_sections
 
 COLUMNS = 120
@@ -38,7 +38,7 @@ def _paragraphs(rule: Rule) -> Iterator[str]:
     yield _wrapped(f"**Meaning.** {rule.meaning}")
     yield _wrapped(f"**Impact.** {rule.impact}")
     yield _wrapped(f"**Diagnosis.** {rule.diagnosis}")
-    yield f"```console\n$ {filled(rule.command, str.upper)}\n```"
+    yield f"```console\n$ {fill_template(rule.command, str.upper)}\n```"
     yield _wrapped(f"**Mitigation.** {rule.mitigation} See [the runbook]({rule.runbook.removeprefix('docs/')}).")
     for equal in dict.fromkeys(one.equal for one in rule.inhibits):
         muted = ", ".join(_link(one.rule) for one in rule.inhibits if one.equal == equal)

@@ -20,7 +20,7 @@ from dwctl import manual
 from dwctl.cmdline import tree
 from dwctl.cmdline.dispatch import UsageError
 from dwd.base.errors import DwError
-from dwd.base.help_pages import HELP, below, is_verb
+from dwd.base.help_pages import HELP, is_runnable, list_subcommands
 from tools.commands import roots
 
 _START = re.compile(r"(?:^(?:\w*\$ )?|[|;&] +|\$\(|\b(?:do|until|if|then) |sudo -u dwd |/bin/)(?=dw(?:ctl|d) )")
@@ -85,8 +85,8 @@ def _fault(line: Line) -> str:
     except ValueError as error:
         return str(error).lower()
     if words[:1] != ["help"]:
-        return _fault_of(_roots()[program], tree.spelled_out(words), whole=line.whole)
-    if words[1:] and words[1] in below(_roots()[program]):
+        return _fault_of(_roots()[program], tree.insert_implied_verb(words), whole=line.whole)
+    if words[1:] and words[1] in list_subcommands(_roots()[program]):
         return _fault_of(_roots()[program], words[1:], whole=False)
     try:
         if not _ANY.fullmatch(topic := "-".join(words[1:])) and topic not in {"", "topics"}:
@@ -99,7 +99,7 @@ def _fault(line: Line) -> str:
 def _fault_of(root: Any, words: Sequence[str], *, whole: bool) -> str:
     found = tree.find(root, words)
     command, rest = found.command, list(found.rest)
-    if below(command) and rest and not rest[0].startswith("-"):
+    if list_subcommands(command) and rest and not rest[0].startswith("-"):
         if "|" in rest[0]:
             faults = (_fault_of(command, [verb], whole=False) for verb in rest[0].split("|"))
             return next(filter(None, faults), "")
@@ -110,7 +110,7 @@ def _fault_of(root: Any, words: Sequence[str], *, whole: bool) -> str:
             return f"there is no option {word}"
     if not whole or {*HELP, "--version"} & {*rest}:
         return ""
-    return _parsed(command, rest) if is_verb(command) else "it has no verb"
+    return _parsed(command, rest) if is_runnable(command) else "it has no verb"
 
 
 def _parsed(command: Any, words: list[str]) -> str:

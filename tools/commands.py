@@ -21,7 +21,7 @@ commands share: formats, dry runs, waiting and exit codes.
 
 def roots() -> dict[str, Any]:
     """Returns each program with its commands."""
-    return {"dwd": typer.main.get_command(dwd), "dwctl": tree.built(command_tree())}
+    return {"dwd": typer.main.get_command(dwd), "dwctl": tree.build_command_tree(command_tree())}
 
 
 def reference() -> str:

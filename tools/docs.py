@@ -10,7 +10,7 @@ from pathlib import Path
 
 import dwd.node.features  # noqa: F401 - it registers what the features declare
 from dwd.features.metrics import catalogue
-from dwd.node.config.document import document
+from dwd.node.config.document import render_sample_config
 from tools import alerts, jobs, kinds, metrics, prometheus_rules, rights, settings, sql_tables, versions
 from tools.cluster_schema import build_schema
 from tools.commands import reference
@@ -22,7 +22,7 @@ ROOT = Path(__file__).resolve().parent.parent
 def documents() -> dict[Path, str]:
     """Every generated document with its text."""
     return {
-        ROOT / "deploy" / "dwd.toml": document(),
+        ROOT / "deploy" / "dwd.toml": render_sample_config(),
         ROOT / "deploy" / "prometheus" / "rules.yaml": prometheus_rules.document(),
         ROOT / "docs" / "alerts.md": alerts.reference(),
         ROOT / "docs" / "commands.md": reference(),

@@ -15,7 +15,7 @@ from dwd.features.alerting.core.conditions.condition import Condition
 from dwd.features.alerting.core.conditions.forecast import Forecast
 from dwd.features.alerting.core.conditions.limits import Rate, Ratio, Threshold
 from dwd.features.alerting.core.conditions.signal import MEMBER, Signal
-from dwd.features.alerting.core.rule import Rule, filled
+from dwd.features.alerting.core.rule import Rule, fill_template
 from dwd.features.alerting.rules.signals import STARTS, UPTIME
 from dwd.features.alerting.rules.table import rule_sections
 from dwd.features.metrics.promql import duration, promql, selector
@@ -132,4 +132,4 @@ def _number(value: float) -> str:
 
 
 def _template(text: str) -> str:
-    return filled(text, lambda name: f"{{{{ $labels.{name} }}}}")
+    return fill_template(text, lambda name: f"{{{{ $labels.{name} }}}}")

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from dwd.base.units import counted, first_few
-from dwd.features.vulnerabilities.core.locks import pins
+from dwd.features.vulnerabilities.core.locks import parse_pins
 from dwd.features.vulnerabilities.core.matcher import day_of
 from dwd.runtime.clock import SystemClock
 
@@ -74,7 +74,9 @@ def locks(tree: Path) -> list[Path]:
 
 
 def pinned(tree: Path) -> Pins:
-    return {(lock.name, one.name): one.version for lock in locks(tree) for one in pins(lock.read_text(), lock.name)}
+    return {
+        (lock.name, one.name): one.version for lock in locks(tree) for one in parse_pins(lock.read_text(), lock.name)
+    }
 
 
 def scan(tree: Path, report: Path, options: Sequence[str]) -> Any:

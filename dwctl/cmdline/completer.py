@@ -12,7 +12,7 @@ from typing import Any
 
 from dwctl.cmdline import tree, values
 from dwctl.cmdline.dispatch import Load
-from dwd.base.help_pages import HELP, below, choices, summary
+from dwd.base.help_pages import HELP, choices, list_subcommands, summary
 
 _PLAIN = re.compile(r"[\w.,:/=@+-]+")
 """Only such words are offered: shells insert what they are given without quoting it."""
@@ -20,7 +20,7 @@ _PLAIN = re.compile(r"[\w.,:/=@+-]+")
 
 def completions(load: Load, words: Sequence[str]) -> list[str]:
     *before, typed = words or [""]
-    resolved = tree.find(tree.built(load(before[0] if before else HELP[0]), before), before)
+    resolved = tree.find(tree.build_command_tree(load(before[0] if before else HELP[0]), before), before)
     offered = _list_candidates(resolved, typed)
     return [f"{word}\t{about}" for word, about in offered.items() if word.startswith(typed) and _PLAIN.fullmatch(word)]
 
@@ -33,8 +33,12 @@ def _list_candidates(resolved: tree.Found, typed: str) -> dict[str, str]:
     given, count, pending = _parse_words(resolved.rest, options)
     if pending is None and typed.startswith("-"):
         return {name: param.help or "" for name, param in options.items() if name.startswith("--")} | {HELP[0]: ""}
-    if pending is None and below(resolved.command):
-        return {} if resolved.rest else {name: summary(inner) for name, inner in below(resolved.command).items()}
+    if pending is None and list_subcommands(resolved.command):
+        return (
+            {}
+            if resolved.rest
+            else {name: summary(inner) for name, inner in list_subcommands(resolved.command).items()}
+        )
     arguments = [param for param in parameters if param.param_type_name == "argument"]
     if pending is None and arguments and (count < len(arguments) or arguments[-1].nargs == -1):
         pending = arguments[min(count, len(arguments) - 1)]

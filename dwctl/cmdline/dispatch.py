@@ -12,7 +12,7 @@ from dwctl.cmdline import effects, tree
 from dwctl.output import print_exact, print_styled
 from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
-from dwd.base.help_pages import HELP, asks_for_help, below, is_verb, page_of
+from dwd.base.help_pages import HELP, asks_for_help, is_runnable, list_subcommands, page_of
 from dwd.base.terminal import has_colours, width_of
 
 UsageError: type[Any] = typer.BadParameter.__bases__[0]
@@ -25,16 +25,20 @@ Load = Callable[[str], typer.Typer]
 def run(load: Load, words: Sequence[str]) -> int:
     """Runs the command line and returns its exit code. Raises InvalidArgument for invalid usage."""
     if words[:1] == ["help"]:
-        if words[1:] and not words[1].startswith("-") and words[1] not in below(tree.declared(load(HELP[0]))):
+        if (
+            words[1:]
+            and not words[1].startswith("-")
+            and words[1] not in list_subcommands(tree.build_declared_tree(load(HELP[0])))
+        ):
             _print_topic("-".join(word for word in words[1:] if word not in HELP))
             return Exit.DONE
         words = [*words[1:], HELP[0]]
-    words = tree.spelled_out(words)
-    resolved = tree.find(tree.built(load(words[0] if words else HELP[0]), words), words)
+    words = tree.insert_implied_verb(words)
+    resolved = tree.find(tree.build_command_tree(load(words[0] if words else HELP[0]), words), words)
     name, command, rest = " ".join(("dwctl", *resolved.path)), resolved.command, resolved.rest
-    if below(command) and rest and not rest[0].startswith("-"):
+    if list_subcommands(command) and rest and not rest[0].startswith("-"):
         raise _make_unknown_command_error(load, resolved)
-    if asks_for_help(command, rest) or not (rest or is_verb(command)):
+    if asks_for_help(command, rest) or not (rest or is_runnable(command)):
         _print_help(name, command)
         return Exit.DONE if rest else Exit.USAGE
     try:
@@ -51,7 +55,7 @@ def run(load: Load, words: Sequence[str]) -> int:
 def _build_usage_hint(name: str, command: Any) -> str:
     """Returns a hint. Only read-only verbs get an example, because people paste hints."""
     see = f"see `{name} --help`"
-    if not is_verb(command):
+    if not is_runnable(command):
         return f"put options after the command; {see}"
     examples = page_of(name, command).examples if effects.only_reads(name.removeprefix("dwctl ")) else ()
     return f"use it like `{examples[0]}`, or {see}" if examples else see
@@ -67,7 +71,7 @@ def _print_topic(topic: str) -> None:
     from dwctl import manual
 
     if topic != "topics":
-        print_exact(manual.readable(manual.link_of(topic)))
+        print_exact(manual.render_manual_page(manual.link_of(topic)))
         return
     print_exact("Read a page or one of its tasks with `dwctl help TOPIC`.\n")
     for name, title, tasks in manual.contents():
@@ -78,7 +82,9 @@ def _make_unknown_command_error(load: Load, resolved: tree.Found) -> InvalidArgu
     from dwctl.cmdline.suggestions import suggestions
 
     name = " ".join(("dwctl", *resolved.path))
-    commands = [words for words, _ in tree.commands(tree.built(load(resolved.path[0] if resolved.path else "")))]
+    commands = [
+        words for words, _ in tree.commands(tree.build_command_tree(load(resolved.path[0] if resolved.path else "")))
+    ]
     meant = " or ".join(f"`dwctl {suggestion}`" for suggestion in suggestions(resolved.path, resolved.rest, commands))
     hint = f"did you mean {meant}?" if meant else f"run `{name} --help` to list the commands"
     if not meant and resolved.rest[1:] and " ".join(resolved.path) in tree.IMPLIED:

@@ -34,7 +34,7 @@ class _Group:
     rank: int
 
 
-def expanded(verb: Callable[..., None]) -> Callable[..., None]:
+def expand_command_options(verb: Callable[..., None]) -> Callable[..., None]:
     """Returns the verb as a function of plain arguments and options, which typer can read."""
     cleanup = ExitStack()
     groups = {

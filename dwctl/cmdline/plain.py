@@ -13,7 +13,7 @@ import re
 from enum import Enum, EnumType
 from typing import Any
 
-from dwctl.cmdline.spellings import respelled
+from dwctl.cmdline.spellings import normalize_argument
 
 _NOT_PLAIN = object()
 
@@ -23,7 +23,7 @@ class _Reader:
         self._verb = verb
 
     def coerce(self, value: Any, param: Any, ctx: Any) -> Any:
-        value = respelled(self._verb, param, value)
+        value = normalize_argument(self._verb, param, value)
         parsed = _parse_simple(value, param)
         if parsed is not _NOT_PLAIN:
             return parsed
@@ -34,7 +34,7 @@ class _Reader:
             param._runtime_param = self  # noqa: SLF001
 
 
-def read_plainly(command: Any, verb: str = "") -> None:
+def install_fast_parsers(command: Any, verb: str = "") -> None:
     for parameter in command.params:
         if parameter.type_descriptor.parameter_info.parser is None:
             parameter._runtime_param = _Reader(verb)  # noqa: SLF001

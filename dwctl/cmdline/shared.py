@@ -23,7 +23,7 @@ import typer
 
 from dwctl.cmdline import effects
 from dwctl.dry_run import Withheld
-from dwctl.invocation import Form, Invocation, invoked
+from dwctl.invocation import Form, Invocation, use_invocation
 from dwctl.output import Output
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.exits import exit_code
@@ -67,7 +67,7 @@ def _build_options() -> dict[str, Any]:
     return {option.opts[0]: option for option in typer.main.get_command(app).params}
 
 
-def equip(verb: str, command: Any) -> None:
+def add_shared_options(verb: str, command: Any) -> None:
     """Adds the shared options to a command like "bucket create", and wraps its callback to apply them."""
     own = {name for parameter in command.params for name in parameter.opts}
     command.params += [_build_options()[name] for name in _list_shared_options(verb, own) if name not in own]
@@ -83,11 +83,11 @@ def equip(verb: str, command: Any) -> None:
         sink = Output(as_json=invocation.form is not Form.PEOPLE)
         if "as_json" in given:
             given["as_json"] = sink.as_json
-        with invoked(invocation):
+        with use_invocation(invocation):
             try:
                 if invocation.dry_run and verb in effects.LOCAL:
                     _withhold_local(verb, given)
-                with refusing_bad_values(verb, given.values()):
+                with translate_value_errors(verb, given.values()):
                     callback(**given)
             except Withheld as withheld:
                 sink.value(withheld.document(), "\n".join(withheld.lines()))
@@ -100,7 +100,7 @@ def equip(verb: str, command: Any) -> None:
 
 
 @contextmanager
-def refusing_bad_values(verb: str, values: Iterable[object]) -> Iterator[None]:
+def translate_value_errors(verb: str, values: Iterable[object]) -> Iterator[None]:
     """Raises InvalidArgument for a text or number that no request can carry, and for a path that cannot be used."""
     try:
         yield

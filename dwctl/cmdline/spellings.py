@@ -13,18 +13,18 @@ from typing import Any
 
 import typer
 
-from dwd.base.choices import spelled_as
+from dwd.base.choices import match_spelling
 from dwd.base.errors import InvalidArgument
 from dwd.base.numbers import NUMBER_MAX
 
 Rewrite = Callable[[str], str]
-_SWITCH = partial(spelled_as, words=("on", "off"))
+_SWITCH = partial(match_spelling, words=("on", "off"))
 
 
 def _convert_to_unit(text: str, unit: str) -> str:
-    from dwd.base.quantities import in_unit  # most command lines do not need it
+    from dwd.base.quantities import convert_to_unit  # most command lines do not need it
 
-    return in_unit(text, unit)
+    return convert_to_unit(text, unit)
 
 
 def _lowercase_keywords(*words: str) -> Rewrite:
@@ -75,14 +75,14 @@ BY_VERB: Mapping[tuple[str, str], Rewrite] = {
 }
 
 
-def respelled(verb: str, parameter: Any, value: Any) -> Any:
+def normalize_argument(verb: str, parameter: Any, value: Any) -> Any:
     """Returns a value, or a list of them, as the verb expects it. Raises typer.BadParameter."""
     if isinstance(value, list | tuple):
-        return [respelled(verb, parameter, element) for element in value]
+        return [normalize_argument(verb, parameter, element) for element in value]
     if type(value) is not str:
         return value
     if choices := parameter.type_descriptor.choices:
-        return spelled_as(value, (getattr(choice, "value", choice) for choice in choices))
+        return match_spelling(value, (getattr(choice, "value", choice) for choice in choices))
     name = parameter.opts[0]
     try:
         value = BY_VERB.get((verb, name), BY_NAME.get(name, str))(value)

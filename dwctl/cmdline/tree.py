@@ -9,11 +9,11 @@ from typing import Any
 
 import typer
 
-from dwctl.cmdline.parameters import expanded
-from dwctl.cmdline.plain import read_plainly
-from dwctl.cmdline.shared import equip
+from dwctl.cmdline.parameters import expand_command_options
+from dwctl.cmdline.plain import install_fast_parsers
+from dwctl.cmdline.shared import add_shared_options
 from dwd.base.frozen import frozen
-from dwd.base.help_pages import below, is_verb
+from dwd.base.help_pages import is_runnable, list_subcommands
 
 IMPLIED = {"sql": "query"}
 """The default subcommand of a command group, used when none is given."""
@@ -28,32 +28,32 @@ class Found:
     rest: tuple[str, ...]
 
 
-def built(app: typer.Typer, words: Sequence[str] = ()) -> Any:
+def build_command_tree(app: typer.Typer, words: Sequence[str] = ()) -> Any:
     """Returns the root command with shared options. If `words` name a verb, the others are left out to save time."""
-    root = declared(_prune_to_path(app, words))
+    root = build_declared_tree(_prune_to_path(app, words))
     root.add_help_option = False  # `dwctl.cmdline.dispatch` shows the help
     for verb, command in verbs(root):
         command.add_help_option = False
-        equip(verb, command)
-        read_plainly(command, verb)
+        add_shared_options(verb, command)
+        install_fast_parsers(command, verb)
     return root
 
 
-def declared(app: typer.Typer) -> Any:
+def build_declared_tree(app: typer.Typer) -> Any:
     """Returns the root command with each command's declared options, but without the shared ones."""
     return typer.main.get_command(_expand_parameters(app))
 
 
 def commands(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:
     """Yields every noun and verb below a command with its words, in the order of the help."""
-    for name, inner in below(command).items():
+    for name, inner in list_subcommands(command).items():
         words = f"{path} {name}".lstrip()
         yield words, inner
         yield from commands(inner, words)
 
 
 def verbs(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:
-    return ((words, inner) for words, inner in commands(command, path) if is_verb(inner))
+    return ((words, inner) for words, inner in commands(command, path) if is_runnable(inner))
 
 
 def find(root: Any, words: Sequence[str]) -> Found:
@@ -63,7 +63,7 @@ def find(root: Any, words: Sequence[str]) -> Found:
     return Found(path=tuple(words[:depth]), command=command, rest=tuple(words[depth:]))
 
 
-def spelled_out(words: Sequence[str]) -> Sequence[str]:
+def insert_implied_verb(words: Sequence[str]) -> Sequence[str]:
     """Inserts the implied verb, as in `dwctl sql QUERY`. A single plain word is treated as a mistyped verb."""
     noun, first = [*words, "", ""][:2]
     if noun not in IMPLIED or first in {"--help", "-h"} or re.fullmatch(r"[a-z][a-z|-]*", first):
@@ -90,7 +90,7 @@ def _expand_parameters(app: typer.Typer) -> typer.Typer:
     result.registered_groups = [copy(entry) for entry in app.registered_groups]
     for command in result.registered_commands:
         if command.callback:
-            command.callback = expanded(command.callback)
+            command.callback = expand_command_options(command.callback)
     for group in result.registered_groups:
         group.typer_instance = group.typer_instance and _expand_parameters(group.typer_instance)
     return result

@@ -14,13 +14,13 @@ import typer
 from dwctl import context as contexts
 from dwctl.context import ClusterContext, read_cluster
 from dwctl.credentials import now_unix_ms, read_authority, read_credentials
-from dwctl.files import blaming, write_whole
+from dwctl.files import convert_file_errors, write_whole
 from dwctl.output import Output
 from dwctl.session import ContextOption, admin, cluster_status, connected
 from dwctl.tables import table, when
 from dwctl.trust import trust_file
 from dwd.base.errors import AlreadyExists, DwError, NotFound, StorageFailed
-from dwd.base.units import DAY_SECONDS, counted, natural, time_left
+from dwd.base.units import DAY_SECONDS, counted, natural_sort_key, time_left
 from dwd.base.user_files import STANDARD_INPUT, read_secret
 
 if TYPE_CHECKING:
@@ -54,7 +54,7 @@ def use(
     chosen = name or (
         cluster_name if cluster_name and Path(cluster_name).name == cluster_name else path.resolve().parent.name
     )
-    chosen = contexts.remember(chosen, path)
+    chosen = contexts.save_current_context(chosen, path)
     sink.value({"context": chosen, "cluster": str(path.resolve())}, f"switched to context {chosen} ({path})")
     warn_of_override()
 
@@ -67,12 +67,12 @@ def login(
     out: Annotated[Path, typer.Option(help="Directory in which to save the context, including the token secret.")],
 ) -> None:
     """Log in to a cluster with a token instead of a certificate. The secret is read from standard input."""
-    with blaming("standard input", code="context.no_token"):
+    with convert_file_errors("standard input", code="context.no_token"):
         secret = (
             typer.prompt("Secret", hide_input=True, err=True) if sys.stdin.isatty() else read_secret(STANDARD_INPUT)
         )
     who = log_in(address, authority, secret, out)
-    chosen = contexts.remember(out.resolve().name, out / "cluster.json")
+    chosen = contexts.save_current_context(out.resolve().name, out / "cluster.json")
     sink.value(
         {"context": chosen, "token": who.name, "role": who.role},
         f"switched to context {chosen} with role {who.role}; the token expires at {when(who.ends_unix_ms)}",
@@ -85,7 +85,7 @@ def forget(sink: Output, name: Annotated[str, typer.Argument(help="Context name 
     """Remove a saved context. The cluster is not affected."""
     if name not in contexts.contexts():
         raise NotFound("context.not_found", f"context {name!r} not found", hint="run `dwctl context list`")
-    contexts.forget_name(name)
+    contexts.remove_context(name)
     sink.value({"forgotten": name}, f"removed context {name}")
 
 
@@ -97,7 +97,7 @@ def find(
 ) -> None:
     """Rediscover the cluster's nodes from one address. Use this when the addresses of all nodes have changed."""
     with admin(context, at=address) as client:
-        nodes = sorted(cluster_status(client).nodes, key=lambda node: natural(node.name))
+        nodes = sorted(cluster_status(client).nodes, key=lambda node: natural_sort_key(node.name))
     sink.value(
         {"nodes": [{"id": node.id, "name": node.name, "grpc": node.grpc} for node in nodes]},
         f"found {counted(len(nodes), 'node')}: " + ", ".join(f"{node.name} at {node.grpc}" for node in nodes),

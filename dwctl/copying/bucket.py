@@ -52,7 +52,7 @@ class Bucket:
         """Returns the sizes of the object's parts, or None where its etag cannot be computed from its bytes."""
         if "-" not in listed.etag:
             return ()
-        reply = self.nodes.insist(
+        reply = self.nodes.call_with_retries(
             lambda client: client.ask(
                 client.bulk.GetPartSizes,
                 client.bulk_pb.GetPartSizesRequest(bucket=self.name, key=listed.key, etag=listed.etag),
@@ -69,10 +69,13 @@ class Bucket:
         if os.fstat(file.fileno()).st_size != listed.size:
             return False
         parts = self.parts_of(listed)
-        return parts is not None and file_etag(file, listed.size, parts, lambda _: self.nodes.go_on()) == listed.etag
+        return (
+            parts is not None
+            and file_etag(file, listed.size, parts, lambda _: self.nodes.raise_if_stopped()) == listed.etag
+        )
 
     def _list(self, after: str) -> admin_pb2.ListObjectsReply:
-        page: admin_pb2.ListObjectsReply = self.nodes.insist(
+        page: admin_pb2.ListObjectsReply = self.nodes.call_with_retries(
             lambda client: client.ask(
                 client.stub.ListObjects,
                 client.pb.ListObjectsRequest(bucket=self.name, prefix=self.prefix, after=after),

@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, BinaryIO
 from dwctl.copying.bucket import Bucket, Listed
 from dwctl.copying.etags import file_etag
 from dwctl.copying.progress import CopyProgress, Meter
-from dwctl.copying.run import Item, settle
-from dwctl.copying.tree import Tree, names_of, open_regular, partial_name
+from dwctl.copying.run import Item, apply_batch_results
+from dwctl.copying.tree import Tree, open_regular, partial_name, split_safe_path
 from dwd.base.errors import Conflict, Corrupt, InvariantViolation
 from dwd.base.frozen import frozen
 from dwd.base.units import MIB
@@ -57,13 +57,13 @@ class Download:
     def copy_small(self, items: Sequence[Item]) -> None:
         due: list[Item] = []
         for item in items:
-            with self.tally.of_one(item.path):
+            with self.tally.catch_file_errors(item.path):
                 if item.path.endswith("/") and not item.size:
                     self._make_directory(item.path.removesuffix("/"))
                 elif self._needs_copy(item):
                     due.append(item)
         if due:
-            self.bucket.nodes.insist(partial(self._get_batch, due))
+            self.bucket.nodes.call_with_retries(partial(self._get_batch, due))
 
     def copy_large(self, item: Item, meter: Meter) -> None:
         if not self._needs_copy(item):
@@ -77,7 +77,7 @@ class Download:
             resumed = file.seek(0, os.SEEK_END) > 0
             for last in (False, True) if resumed else (True,):
                 while file.seek(0, os.SEEK_END) < item.size:
-                    self.bucket.nodes.insist(partial(self._read_next_range, file, listed, meter))
+                    self.bucket.nodes.call_with_retries(partial(self._read_next_range, file, listed, meter))
                 if self._matches_object(file, listed, parts):
                     break
                 file.truncate(0)
@@ -87,7 +87,7 @@ class Download:
     def finish(self) -> None:
         """Syncs the files to disk, including unchanged files that an interrupted run may have left unsynced."""
         if not self.dry_run:
-            with self.tally.of_one("."):
+            with self.tally.catch_file_errors("."):
                 if self.only is None:
                     self.tree.sync()
                 elif not self.tally.failed:
@@ -95,9 +95,9 @@ class Download:
 
     def _make_directory(self, path: str) -> None:
         """Creates the directory represented by an empty object whose key ends in a slash."""
-        names_of(path)
+        split_safe_path(path)
         if not self.dry_run:
-            with self.tree.directory(path, make=True):
+            with self.tree.open_directory(path, make=True):
                 pass
 
     def _needs_copy(self, item: Item) -> bool:
@@ -114,7 +114,7 @@ class Download:
         for item in due:
             request.objects.add(key=item.key, etag=_require_listed(item).etag, size=item.size)
         reply = client.ask(client.bulk.GetObjects, request, seconds=None)
-        settle(due, reply.results, self.tally, self._write)
+        apply_batch_results(due, reply.results, self.tally, self._write)
 
     def _write(self, item: Item, result: bulk_pb2.BulkResult) -> None:
         listed = _require_listed(item)
@@ -135,8 +135,8 @@ class Download:
         )
         for chunk in client.stream(client.bulk.ReadObject, request, seconds=None):
             file.write(chunk.data)
-            meter.reach(file.tell())
-            self.bucket.nodes.go_on()
+            meter.advance_to(file.tell())
+            self.bucket.nodes.raise_if_stopped()
         if file.tell() != end:
             raise _make_corrupt_error()
 
@@ -144,15 +144,18 @@ class Download:
         file.flush()
         if file.seek(0, os.SEEK_END) != listed.size:
             return False
-        return parts is None or file_etag(file, listed.size, parts, lambda _: self.bucket.nodes.go_on()) == listed.etag
+        return (
+            parts is None
+            or file_etag(file, listed.size, parts, lambda _: self.bucket.nodes.raise_if_stopped()) == listed.etag
+        )
 
     @contextmanager
     def _open_partial(self, item: Item, *, keep: bool) -> Iterator[BinaryIO]:
         """Opens the item's partial file and renames it on success. With `keep`, partial data survives a failure."""
-        *parents, name = names_of(item.path)
+        *parents, name = split_safe_path(item.path)
         hidden = partial_name(name)
         with (
-            self.tree.directory("/".join(parents), make=True) as parent,
+            self.tree.open_directory("/".join(parents), make=True) as parent,
             open_regular(parent, hidden, os.O_RDWR | os.O_CREAT) as file,
         ):
             _lock(file, parent, hidden)

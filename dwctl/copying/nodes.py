@@ -45,7 +45,7 @@ class Nodes:
         self._lock = threading.Lock()
         self._held: dict[int, tuple[AdminClient, ExitStack]] = {}
 
-    def insist(self, act: Callable[[AdminClient], A]) -> A:
+    def call_with_retries(self, act: Callable[[AdminClient], A]) -> A:
         """Calls `act`, which must be idempotent, and retries transient errors. Raises its last error, or Stopped."""
         for pause in PAUSES:
             try:
@@ -57,7 +57,7 @@ class Nodes:
             self._stopping.wait(pause)
         return act(self._get_client())
 
-    def go_on(self) -> None:
+    def raise_if_stopped(self) -> None:
         """Raises Stopped if the copy is stopping."""
         if self._stopping.is_set():
             raise Stopped
@@ -74,7 +74,7 @@ class Nodes:
     def _get_client(self) -> AdminClient:
         from dwctl.client import connect
 
-        self.go_on()
+        self.raise_if_stopped()
         cluster, thread = self._first.cluster, threading.get_ident()
         if cluster is None or len(cluster.nodes) == 1:
             return self._first

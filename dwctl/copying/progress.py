@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from dwctl.copying.tree import reason
+from dwctl.copying.tree import describe_os_error
 from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, NotFound, PermissionDenied, StorageFailed
 
 NAMED_MAX = 10
@@ -28,7 +28,7 @@ class CopyProgress:
         self._show = show
         self._lock = threading.Lock()
 
-    def passed(self, size: int) -> None:
+    def report_bytes(self, size: int) -> None:
         self._show(size, self.copied + self.same + self.failed)
 
     def count_copied(self, size: int) -> None:
@@ -51,10 +51,10 @@ class CopyProgress:
             if len(self.troubles) < NAMED_MAX:
                 self.troubles.append((name.encode(errors="backslashreplace").decode(), why))
         if self.failed > TROUBLES_MAX:
-            raise self.incomplete()
+            raise self.incomplete_error()
 
     @contextmanager
-    def of_one(self, name: str) -> Iterator[None]:
+    def catch_file_errors(self, name: str) -> Iterator[None]:
         """Records and suppresses errors that affect only this file. All other errors propagate."""
         try:
             yield
@@ -62,16 +62,16 @@ class CopyProgress:
             if error.errno in _DISK_FULL:
                 raise StorageFailed(
                     "dwctl.cannot_write",
-                    f"cannot write {name!r}: {reason(error)}",
+                    f"cannot write {name!r}: {describe_os_error(error)}",
                     hint="free some disk space, then run the same command again",
                 ) from error
-            self.count_failed(name, reason(error))
+            self.count_failed(name, describe_os_error(error))
         except _PER_FILE_ERRORS as error:
             if error.code in _FATAL_CODES:
                 raise
             self.count_failed(name, error.message)
 
-    def incomplete(self) -> DwError:
+    def incomplete_error(self) -> DwError:
         named = "".join(f"\n  {name!r}: {why}" for name, why in self.troubles)
         return DwError(
             "dwctl.copy_incomplete",
@@ -88,7 +88,7 @@ class Meter:
         self._tally = tally
         self._reported = 0
 
-    def reach(self, position: int) -> None:
+    def advance_to(self, position: int) -> None:
         if position > self._reported:
-            self._tally.passed(position - self._reported)
+            self._tally.report_bytes(position - self._reported)
             self._reported = position

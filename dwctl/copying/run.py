@@ -76,7 +76,7 @@ def run(
         pool.shutdown(wait=wait_for_threads, cancel_futures=True)
 
 
-def settle(
+def apply_batch_results(
     due: list[Item], results: Iterable[BulkResult], tally: CopyProgress, take: Callable[[Item, BulkResult], None]
 ) -> None:
     """Passes each successful batch result to `take`.
@@ -86,7 +86,7 @@ def settle(
     retryable: dict[Item, DwError] = {}
     for item, result in zip(due, results, strict=True):
         try:
-            with tally.of_one(item.path):
+            with tally.catch_file_errors(item.path):
                 if result.error:
                     raise wire.decode(result.error)
                 take(item, result)
@@ -125,20 +125,20 @@ def _plan_tasks(direction: Direction, tally: CopyProgress) -> Iterator[Callable[
 
 def _copy_batch(direction: Direction, tally: CopyProgress, batch: Sequence[Item]) -> None:
     direction.copy_small(batch)
-    tally.passed(sum(item.size for item in batch))
+    tally.report_bytes(sum(item.size for item in batch))
 
 
 def _copy_large(direction: Direction, tally: CopyProgress, item: Item) -> None:
     meter = Meter(tally)
-    with tally.of_one(item.path):
+    with tally.catch_file_errors(item.path):
         direction.copy_large(item, meter)
-    meter.reach(item.size)
+    meter.advance_to(item.size)
 
 
 def _count(direction: Direction, nodes: Nodes, counted: Callable[[int], None]) -> None:
     with suppress(Stopped, DwError):  # the copy itself hits and reports the same error
         total = 0
         for size in direction.sizes():
-            nodes.go_on()
+            nodes.raise_if_stopped()
             total += size
         counted(total)

@@ -44,10 +44,10 @@ class Tree:
     def walk(self, below: str = "") -> Iterator[Entry]:
         """Yields every entry except directories and partial files, in S3 key order."""
         try:
-            with self.directory(below.removesuffix("/")) as parent, os.scandir(parent) as entries:
+            with self.open_directory(below.removesuffix("/")) as parent, os.scandir(parent) as entries:
                 children = [_stat_entry(below, entry) for entry in entries if not _PARTIAL.fullmatch(entry.name)]
         except OSError as error:
-            yield Entry(path=below or ".", trouble=reason(error))
+            yield Entry(path=below or ".", trouble=describe_os_error(error))
             return
         for child in sorted(children, key=lambda child: os.fsencode(child.path)):
             if child.path.endswith("/"):
@@ -56,9 +56,9 @@ class Tree:
                 yield child
 
     @contextmanager
-    def directory(self, path: str, *, make: bool = False) -> Iterator[int]:
+    def open_directory(self, path: str, *, make: bool = False) -> Iterator[int]:
         """Opens a directory below the root and yields its descriptor. An empty path means the root."""
-        names = names_of(path) if path else []
+        names = split_safe_path(path) if path else []
         current = os.open(self._root, _DIRECTORY)
         try:
             for name in names:
@@ -75,7 +75,7 @@ class Tree:
     def sync(self) -> None:
         """Makes files and their names durable, with one call for each file system that was visited."""
         for path in list(self._path_by_device.values()):
-            with self.directory(path) as descriptor:
+            with self.open_directory(path) as descriptor:
                 portable.sync_file_system(descriptor)
 
     def sync_file(self, name: str) -> None:
@@ -87,7 +87,7 @@ class Tree:
             for path in (root, *root.parents):
                 if not os.access(path, os.W_OK) or path.stat().st_dev != root.stat().st_dev:
                     break
-                with Tree(path).directory("") as descriptor:
+                with Tree(path).open_directory("") as descriptor:
                     os.fsync(descriptor)
         except OSError as error:
             if error.errno not in {errno.EACCES, errno.EINVAL}:
@@ -96,12 +96,12 @@ class Tree:
 
     def read(self, path: str) -> BinaryIO:
         """Opens a regular file."""
-        *parents, name = names_of(path)
-        with self.directory("/".join(parents)) as parent:
+        *parents, name = split_safe_path(path)
+        with self.open_directory("/".join(parents)) as parent:
             return open_regular(parent, name, os.O_RDONLY)
 
 
-def names_of(path: str) -> list[str]:
+def split_safe_path(path: str) -> list[str]:
     """Splits a relative path into components. Raises InvalidArgument for NUL, `.`, `..` or an empty component.
 
     Each accepted path therefore names one place below the root, and no other accepted path names that place.
@@ -128,7 +128,7 @@ def open_regular(parent: int, name: str, flags: int) -> BinaryIO:
     return os.fdopen(descriptor, "rb") if flags == os.O_RDONLY else os.fdopen(descriptor, "r+b")
 
 
-def reason(error: OSError) -> str:
+def describe_os_error(error: OSError) -> str:
     """Describes an OSError for the operator."""
     if error.errno in {errno.ELOOP, errno.ENOTDIR}:
         return "a symbolic link or a file blocks the path"
@@ -140,7 +140,7 @@ def _stat_entry(below: str, entry: os.DirEntry[str]) -> Entry:
     try:
         facts = entry.stat(follow_symlinks=False)
     except OSError as error:
-        return Entry(path=path, trouble=reason(error))
+        return Entry(path=path, trouble=describe_os_error(error))
     if stat.S_ISDIR(facts.st_mode):
         return Entry(path=path + "/")
     return Entry(path=path, size=facts.st_size, regular=stat.S_ISREG(facts.st_mode))

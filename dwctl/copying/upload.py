@@ -17,7 +17,7 @@ from dwctl.copying.bucket import Bucket
 from dwctl.copying.etags import chunks_of, md5_of, range_etag
 from dwctl.copying.nodes import Stopped
 from dwctl.copying.progress import CopyProgress, Meter
-from dwctl.copying.run import Item, settle
+from dwctl.copying.run import Item, apply_batch_results
 from dwctl.copying.tree import Entry, Tree
 from dwd.base.errors import Conflict, Corrupt, DwError
 from dwd.base.frozen import frozen
@@ -70,14 +70,14 @@ class Upload:
     def copy_small(self, items: Sequence[Item]) -> None:
         read: dict[Item, bytes] = {}
         for item in items:
-            with self.tally.of_one(item.path), self.tree.read(item.path) as file:
+            with self.tally.catch_file_errors(item.path), self.tree.read(item.path) as file:
                 source = Source(file, item)
                 if self._needs_copy(file, item):
                     data = b"".join(chunks_of(file, 0, item.size))
                     source.require_unchanged()
                     read[item] = data
         if read:
-            self.bucket.nodes.insist(partial(self._put_batch, list(read), read))
+            self.bucket.nodes.call_with_retries(partial(self._put_batch, list(read), read))
 
     def copy_large(self, item: Item, meter: Meter) -> None:
         with self.tree.read(item.path) as file:
@@ -107,7 +107,7 @@ class Upload:
         for item in due:
             request.objects.add(key=item.key, content_type=_guess_content_type(item), data=read[item])
         reply = client.change(client.bulk.PutObjects, request, seconds=None)
-        settle(due, reply.results, self.tally, take)
+        apply_batch_results(due, reply.results, self.tally, take)
 
     def _put_whole(self, source: Source, meter: Meter) -> None:
         def put(client: AdminClient) -> str:
@@ -118,11 +118,11 @@ class Upload:
             sending = Sending(source, 0, item.size, partial(self._report_position, meter))
             return sending.send(client, client.stub.PutObject, request(head=head), lambda chunk: request(chunk=chunk))
 
-        self.bucket.nodes.insist(put)
+        self.bucket.nodes.call_with_retries(put)
 
     def _put_parts(self, source: Source, meter: Meter) -> None:
         item, nodes, name = source.item, self.bucket.nodes, self.bucket.name
-        opened: bulk_pb2.OpenUploadReply = nodes.insist(
+        opened: bulk_pb2.OpenUploadReply = nodes.call_with_retries(
             lambda client: client.change(
                 client.bulk.OpenUpload,
                 client.bulk_pb.OpenUploadRequest(bucket=name, key=item.key, content_type=_guess_content_type(item)),
@@ -147,16 +147,16 @@ class Upload:
         for number, start in enumerate(range(0, item.size, part_bytes), 1):
             size = min(part_bytes, item.size - start)
             reusable = number in uploaded and uploaded[number] == range_etag(
-                source.file, start, size, lambda _: nodes.go_on()
+                source.file, start, size, lambda _: nodes.raise_if_stopped()
             )
-            etags[number] = uploaded[number] if reusable else nodes.insist(partial(put, number, start, size))
-            meter.reach(start + size)
+            etags[number] = uploaded[number] if reusable else nodes.call_with_retries(partial(put, number, start, size))
+            meter.advance_to(start + size)
         source.require_unchanged()
-        nodes.insist(complete)
+        nodes.call_with_retries(complete)
 
     def _report_position(self, meter: Meter, position: int) -> None:
-        self.bucket.nodes.go_on()
-        meter.reach(position)
+        self.bucket.nodes.raise_if_stopped()
+        meter.advance_to(position)
 
 
 class Source:

@@ -10,9 +10,9 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from typing import TYPE_CHECKING, Any
 
-from dwctl.context import read_cluster, remember
+from dwctl.context import read_cluster, save_current_context
 from dwctl.dev import processes
-from dwctl.dev.layout import DevFolder, DevNode, Plan, Supervision, load_plan, make_plan, open_sql, write_config
+from dwctl.dev.layout import DevFolder, DevNode, Plan, Supervision, assign_sql_ports, load_plan, make_plan, write_config
 from dwctl.files import write_whole
 from dwctl.session import connected
 from dwd.base.errors import DwError, InvalidArgument, NotFound, Unavailable
@@ -75,9 +75,9 @@ def up(
         )
     if sql and not all(node.sql for node in plan.nodes):
         processes.require_down(folder, "without the PostgreSQL listener")
-        plan = open_sql(folder, plan)
+        plan = assign_sql_ports(folder, plan)
     bring_up(folder, plan, report, command, founding)
-    remember(folder.root.resolve().name, folder.cluster)
+    save_current_context(folder.root.resolve().name, folder.cluster)
     return write_cluster(folder, plan)
 
 
@@ -93,7 +93,7 @@ def bring_up(
     newcomers = [n for n in others if not node_id(folder, n.name)]
     for node in plan.nodes:
         if node not in newcomers:
-            wake(folder, node, command)
+            start_or_resume(folder, node, command)
     write_cluster(folder, plan)
     if newcomers:
         wait_ready(folder, [first], report, shards=plan.shards)
@@ -103,7 +103,7 @@ def bring_up(
     wait_settled(folder, plan, report)
 
 
-def wake(folder: DevFolder, node: DevNode, command: Sequence[str] = ()) -> None:
+def start_or_resume(folder: DevFolder, node: DevNode, command: Sequence[str] = ()) -> None:
     """Starts the daemon, or resumes it if it is paused."""
     processes.start(folder, node.name, command)
     if processes.process_state(folder, node.name) is processes.ProcessState.PAUSED:
@@ -235,7 +235,9 @@ def wait_settled(folder: DevFolder, plan: Plan, report: Report) -> None:
             with connected(read_cluster(folder.cluster)) as client:
                 while missing and time.monotonic() < deadline:
                     status = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest())
-                    missing = unsettled(status, len(plan.nodes), groups=1 + plan.shards, devices=plan.devices)
+                    missing = describe_instability(
+                        status, len(plan.nodes), groups=1 + plan.shards, devices=plan.devices
+                    )
                     missing = missing or unplaced(
                         client.ask(client.layouts.ShowLayout, client.layout_pb.ShowLayoutRequest())
                     )
@@ -253,7 +255,7 @@ def wait_settled(folder: DevFolder, plan: Plan, report: Report) -> None:
     )
 
 
-def unsettled(found: admin_pb2.ClusterStatusReply, nodes: int, *, groups: int = 2, devices: int = 1) -> str:
+def describe_instability(found: admin_pb2.ClusterStatusReply, nodes: int, *, groups: int = 2, devices: int = 1) -> str:
     """Describes what the cluster still lacks, or returns an empty string if it is stable.
 
     `devices` is per node, and `groups` includes the control group.
@@ -282,7 +284,7 @@ def unplaced(layout: layout_pb2.LayoutView) -> str:
     )
 
 
-def views(folder: DevFolder, plan: Plan, *, probe: bool = True) -> list[NodeView]:
+def inspect_nodes(folder: DevFolder, plan: Plan, *, probe: bool = True) -> list[NodeView]:
     """Returns each node's process state and readiness."""
     node_views = []
     for node in plan.nodes:
@@ -335,13 +337,13 @@ def write_cluster(folder: DevFolder, plan: Plan) -> dict[str, Any]:
                 "region": plan.region or "local",
                 "zone": view.node.zone,
                 "pid": view.pid,
-                "grpc": view.node.called,
+                "grpc": view.node.dial_address,
                 "s3": view.node.s3,
                 "admin": view.node.admin,
                 **({"sql": view.node.sql} if view.node.sql else {}),
                 "data_dir": str(folder.data(view.node.name).resolve()),
             }
-            for view in views(folder, plan, probe=False)
+            for view in inspect_nodes(folder, plan, probe=False)
         ],
     }
     epoch = known_epoch(folder)

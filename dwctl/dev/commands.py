@@ -14,23 +14,23 @@ from typing import Annotated, Any
 
 import typer
 
-from dwctl.commands.features.backup.restore import KIND, AtOption, BackupOption, restore_document
-from dwctl.context import describe_override, forget, read_cluster
+from dwctl.commands.features.backup.restore import KIND, AtOption, BackupOption, fetch_restore_record
+from dwctl.context import describe_override, read_cluster, remove_contexts_of
 from dwctl.dev import cluster, environment, federation, link_commands, processes
 from dwctl.dev.cluster import SETTLE_POLL_SECONDS, SETTLE_SECONDS, Report
 from dwctl.dev.federation_plan import RELAY, FederationSpec, clusters_of, region_names
 from dwctl.dev.layout import NODES_MAX, DevFolder, Supervision, daemon_names, load_plan
 from dwctl.dev.live import watch
 from dwctl.dev.selection import Chosen, DirOption, choose, folder_of
-from dwctl.dev.tls import offer_tls
+from dwctl.dev.tls import ensure_s3_certificate
 from dwctl.interrupts import interruptible
-from dwctl.jobs import job_arguments, require_done, states
+from dwctl.jobs import job_arguments, require_done, watch_job_states
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, connected
 from dwctl.tables import Column, table
 from dwd.base.errors import AlreadyExists, Busy, Conflict, DwError, InvalidArgument, NotFound, Unavailable
-from dwd.base.escaping import shell_word
-from dwd.base.releases import Release, releases_among
+from dwd.base.escaping import quote_for_shell
+from dwd.base.releases import Release, parse_releases
 from dwd.base.units import counted
 
 app = typer.Typer(no_args_is_help=True)
@@ -45,7 +45,7 @@ DEFAULT_DIR = Path("data")
 
 
 @contextmanager
-def alone(folder: DevFolder) -> Iterator[None]:
+def lock_folder(folder: DevFolder) -> Iterator[None]:
     """Locks the directory against other dev commands, or raises Busy. Process exit always releases the lock."""
     folder.root.mkdir(parents=True, exist_ok=True)
     descriptor = os.open(folder.root, os.O_RDONLY)
@@ -93,9 +93,9 @@ def up(
     folder = DevFolder(root=directory)
     at = job_arguments("backup.restore", {"at": at}, sink)["at"]
     fields = {"from-backup": from_backup, "identity": identity, "at": at, "backup": backup, "policy": policy}
-    founding = founding_options(folder, fields, nodes=nodes or 6, federation=bool(names), drill=drill)
+    founding = build_restore_options(folder, fields, nodes=nodes or 6, federation=bool(names), drill=drill)
     supervision = supervision_of(folder, slots, release)
-    with alone(folder), sink.steps() as report:
+    with lock_folder(folder), sink.steps() as report:
         if names or folder.federation.exists():
             _check_federation(tls=tls, sql=sql)
             spec = FederationSpec(
@@ -104,7 +104,7 @@ def up(
             document = federation.up(folder, replace(spec, supervision=supervision), report)
         else:
             if tls:
-                offer_tls(folder)
+                ensure_s3_certificate(folder)
             document = cluster.up(
                 folder,
                 nodes=nodes or 6,
@@ -129,7 +129,7 @@ def _describe_cluster(folder: DevFolder, document: dict[str, Any]) -> str:
     trust = f"  trust       {s3['ca_bundle']}\n" if "ca_bundle" in s3 else ""
     members = "".join(
         f"  {name:<11} {'witness' if member['witness'] else member['s3']['endpoint']:<23} "
-        f"--context {shell_word(folder.root / name)}\n"
+        f"--context {quote_for_shell(folder.root / name)}\n"
         for name, member in document.get("regions", {}).items()
     )
     return (
@@ -139,7 +139,7 @@ def _describe_cluster(folder: DevFolder, document: dict[str, Any]) -> str:
         "  SSE-C       works over HTTP here; real clusters need TLS\n"
         f"{trust}{_format_psql_line(document)}{restored_lines(document)}"
         f"{members}next: dwctl {'region list' if members else 'cluster status'}; for S3 clients: dwctl dev env; "
-        f"to stop: dwctl dev down --dir {shell_word(folder.root)}"
+        f"to stop: dwctl dev down --dir {quote_for_shell(folder.root)}"
     )
 
 
@@ -180,9 +180,9 @@ def run(
         raise InvalidArgument(
             "dev.is_federation",
             f"{folder.root} contains a federation",
-            hint=f"start it with `dwctl dev up --dir {shell_word(folder.root)}`",
+            hint=f"start it with `dwctl dev up --dir {quote_for_shell(folder.root)}`",
         )
-    with alone(folder), interruptible():
+    with lock_folder(folder), interruptible():
         try:
             with sink.steps() as report:
                 document = cluster.up(folder, nodes=nodes, profile=profile, report=report)
@@ -203,7 +203,7 @@ def stop_all(folder: DevFolder) -> tuple[list[str], list[str]]:
     if folder.plan.exists() and (folder.operator / "s3.json").exists():
         with suppress(DwError):  # a damaged directory is stopped all the same
             cluster.write_cluster(folder, load_plan(folder))
-    forget(folder.cluster)
+    remove_contexts_of(folder.cluster)
     return names, killed
 
 
@@ -214,7 +214,7 @@ def status(sink: Output, directory: DirOption = None, context: ContextOption = N
     nodes = [
         (f"{region}/{view.node.name}" if region else view.node.name, view)
         for region, region_folder in clusters_of(folder).items()
-        for view in cluster.views(region_folder, load_plan(region_folder))
+        for view in cluster.inspect_nodes(region_folder, load_plan(region_folder))
     ]
     columns = (
         "node",
@@ -241,7 +241,9 @@ def status(sink: Output, directory: DirOption = None, context: ContextOption = N
     )
     sink.table(table("nodes", columns, rows), {"nodes": [{**cluster.view_document(v), "name": n} for n, v in nodes]})
     if folder.federation.exists() and processes.live_pid(folder, RELAY) is None:
-        sink.note(f"the relay between the regions is not running; run: dwctl dev up --dir {shell_word(folder.root)}")
+        sink.note(
+            f"the relay between the regions is not running; run: dwctl dev up --dir {quote_for_shell(folder.root)}"
+        )
 
 
 app.command(epilog=environment.EXAMPLES)(environment.env)
@@ -307,9 +309,9 @@ def supervision_of(folder: DevFolder, slots: Path | None, release: str) -> Super
         if release:
             raise InvalidArgument("dev.bad_release", "--release requires --slots", hint="pass --slots too")
         return None
-    directory, installed = slots.resolve(), releases_among(folder.parent.name for folder in slots.glob("*/bin"))
+    directory, installed = slots.resolve(), parse_releases(folder.parent.name for folder in slots.glob("*/bin"))
     if not installed or (release and Release.parse(release) not in installed):
-        hint = f"install it: dwd slot install ARTEFACT --slots {shell_word(slots)}"
+        hint = f"install it: dwd slot install ARTEFACT --slots {quote_for_shell(slots)}"
         raise NotFound("dev.no_slot", f"{slots} contains no slot {release}".rstrip(), hint=hint)
     for region_folder in clusters_of(folder).values():
         if region_folder.plan.exists() and (
@@ -320,7 +322,7 @@ def supervision_of(folder: DevFolder, slots: Path | None, release: str) -> Super
     return Supervision(slots=str(directory), release=release or str(installed[0]))
 
 
-def founding_options(
+def build_restore_options(
     folder: DevFolder, fields: Mapping[str, str], *, nodes: int, federation: bool, drill: bool = False
 ) -> list[str]:
     """Returns the options of `dwd init` for a restore, or none. Raises InvalidArgument."""
@@ -348,12 +350,12 @@ def wait_restored(folder: DevFolder, report: Report) -> dict[str, Any]:
     with connected(read_cluster(folder.cluster)) as client:
         report("waiting for the restore to start")
         job, stage = _wait_for_restore_job(client, folder), ""
-        for state in states(client, job, lambda _: None):
+        for state in watch_job_states(client, job, lambda _: None):
             if state.over:
                 require_done(state)
             elif stage != (stage := state.blocker or state.step_name):
                 report(f"{job}: {stage}")
-        return restore_document(client, job)
+        return fetch_restore_record(client, job)
 
 
 def _signal(chosen: Chosen, number: signal.Signals) -> None:

@@ -11,14 +11,14 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from dwctl.context import forget, read_cluster, remember
+from dwctl.context import read_cluster, remove_contexts_of, save_current_context
 from dwctl.dev import cluster, links, processes
 from dwctl.dev.federation_plan import RELAY, FederationPlan, FederationSpec, load_federation, plan_federation
 from dwctl.dev.layout import DevFolder, daemon_names, load_plan
 from dwctl.files import write_whole
 from dwctl.session import Client, connected
 from dwd.base.errors import DwError, OutcomeUnknown, Unavailable
-from dwd.base.escaping import shell_word
+from dwd.base.escaping import quote_for_shell
 
 STEP_SECONDS = 90.0
 
@@ -43,7 +43,7 @@ def up(folder: DevFolder, spec: FederationSpec, report: cluster.Report) -> dict[
     if not folder.cluster.exists():  # afterwards, members and keys are the operator's to change
         _federate(folder, plan, report)
     document = _write(folder, plan)
-    remember(folder.root.resolve().name, folder.cluster)
+    save_current_context(folder.root.resolve().name, folder.cluster)
     return document
 
 
@@ -57,7 +57,7 @@ def down(folder: DevFolder) -> tuple[list[str], list[str]]:
     with suppress(DwError):  # a damaged directory is stopped all the same
         write_federation(folder)
     for region in (folder, *region_folders):
-        forget(region.cluster)
+        remove_contexts_of(region.cluster)
     return names, killed
 
 
@@ -69,7 +69,7 @@ def start_relay(folder: DevFolder) -> None:
     while True:
         time.sleep(processes.POLL_SECONDS)
         try:
-            links.carried(folder)
+            links.fetch_byte_counts(folder)
         except Unavailable:
             if time.monotonic() > deadline:
                 raise
@@ -140,7 +140,7 @@ def _retry_step(region: DevFolder, activity: str, attempt: Callable[[Client], bo
     raise Unavailable(
         "dev.not_federated",
         f"{region.root.name} is still {activity} after {STEP_SECONDS:.0f} s{last}",
-        hint=f"see `dwctl region list --context {shell_word(region.root)}`, or run the same command again",
+        hint=f"see `dwctl region list --context {quote_for_shell(region.root)}`, or run the same command again",
     )
 
 

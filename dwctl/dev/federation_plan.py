@@ -17,7 +17,7 @@ from itertools import permutations
 from dwctl.dev.layout import DevFolder, DevNode, Plan, Supervision, free_ports, write_plan
 from dwctl.files import write_whole
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.base.escaping import shell_word
+from dwd.base.escaping import quote_for_shell
 from dwd.base.frozen import frozen
 
 RELAY = "_relay"
@@ -49,7 +49,7 @@ class FederationPlan:
     witness: str
     relay_port: int
 
-    def named(self, wanted: str) -> str:
+    def require_region(self, wanted: str) -> str:
         """Looks up a region name, ignoring case. Raises NotFound."""
         if wanted.lower() not in self.regions:
             raise NotFound(
@@ -94,7 +94,7 @@ def load_federation(folder: DevFolder) -> FederationPlan:
             "dev.plan_damaged",
             f"cannot read {folder.federation}",
             hint=(
-                f"stop its daemons with `dwctl dev down --dir {shell_word(folder.root)}`, then use another directory"
+                f"stop its daemons with `dwctl dev down --dir {quote_for_shell(folder.root)}`, then use another directory"
             ),
         ) from error
 

@@ -20,7 +20,7 @@ from pathlib import Path
 
 from dwctl.files import write_whole
 from dwd.base.errors import Busy, InvalidArgument, NotFound
-from dwd.base.escaping import shell_word
+from dwd.base.escaping import quote_for_shell
 from dwd.base.frozen import frozen
 from dwd.base.installation import SUPERVISOR_PORT_OFFSET
 from dwd.base.user_files import read_text
@@ -50,7 +50,7 @@ class DevNode:
     """The listen address for PostgreSQL clients. It is empty until `up --sql`."""
 
     @property
-    def called(self) -> str:
+    def dial_address(self) -> str:
         """The gRPC address that clients and peers dial."""
         return self.advertise or self.grpc
 
@@ -162,7 +162,7 @@ def load_plan(folder: DevFolder) -> Plan:
             "dev.plan_damaged",
             f"cannot read {folder.plan}: {type(error).__name__} {error}",
             hint=(
-                f"stop its daemons with `dwctl dev down --dir {shell_word(folder.root)}`, then use another directory"
+                f"stop its daemons with `dwctl dev down --dir {quote_for_shell(folder.root)}`, then use another directory"
             ),
         ) from error
 
@@ -221,7 +221,7 @@ def make_plan(
     return plan
 
 
-def open_sql(folder: DevFolder, plan: Plan) -> Plan:
+def assign_sql_ports(folder: DevFolder, plan: Plan) -> Plan:
     """Gives each node a port for clients of PostgreSQL, unless it has one."""
     ports = zip(plan.nodes, free_ports(len(plan.nodes)), strict=True)
     plan = replace(plan, nodes=tuple(replace(node, sql=node.sql or f"127.0.0.1:{port}") for node, port in ports))
@@ -303,7 +303,7 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
         *([f"regions = {json.dumps(node.regions)}"] if node.regions else []),
         "",
         "[cluster]",
-        f"seeds = {json.dumps([peer.called for peer in plan.nodes if peer.name != node.name])}",
+        f"seeds = {json.dumps([peer.dial_address for peer in plan.nodes if peer.name != node.name])}",
         *([f"region_proxies = {json.dumps(plan.proxies)}"] if plan.proxies else []),
         "",
         "[s3]",

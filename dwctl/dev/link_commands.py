@@ -110,7 +110,7 @@ def rate(
 
 def _select_links(folder: DevFolder, first: str | None, second: str | None) -> list[Pair]:
     plan = load_federation(folder)
-    ends = [plan.named(name) for name in (first, second) if name is not None]
+    ends = [plan.require_region(name) for name in (first, second) if name is not None]
     if len(set(ends)) < len(ends):
         raise InvalidArgument(
             "dev.no_such_link", "a region has no link to itself", hint="specify two different regions"
@@ -127,7 +127,7 @@ def _change(
 
 
 def _show(sink: Output, folder: DevFolder, pairs: list[Pair]) -> None:
-    rules, carried = links.read_rules(folder), links.carried(folder)
+    rules, carried = links.read_rules(folder), links.fetch_byte_counts(folder)
     rows, documents = [], []
     for pair in pairs:
         rule = rules.get(pair, Rule())

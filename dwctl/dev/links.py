@@ -17,7 +17,7 @@ from dwctl.dev.federation_plan import RELAY, load_federation
 from dwctl.dev.layout import DevFolder
 from dwctl.files import write_whole
 from dwd.base.errors import InvalidArgument, Unavailable
-from dwd.base.escaping import shell_word
+from dwd.base.escaping import quote_for_shell
 from dwd.base.frozen import frozen
 
 ANSWER_SECONDS = 30.0
@@ -62,16 +62,16 @@ def read_rules(folder: DevFolder) -> dict[Pair, Rule]:
 
 def change(folder: DevFolder, edits: Mapping[Pair, Callable[[Rule], Rule]]) -> None:
     """Edits the rules and waits until the relay applies them. Raises Unavailable if it does not respond."""
-    carried(folder)
+    fetch_byte_counts(folder)
     with folder.config(RELAY).open("rb") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         rules = read_rules(folder)
         rules.update({pair: edit(rules.get(pair, Rule())) for pair, edit in edits.items()})
         write_whole(folder.node(RELAY) / RULES, json.dumps([[*pair, asdict(rule)] for pair, rule in rules.items()]))
-    carried(folder)
+    fetch_byte_counts(folder)
 
 
-def carried(folder: DevFolder) -> dict[Pair, int]:
+def fetch_byte_counts(folder: DevFolder) -> dict[Pair, int]:
     """Returns the bytes relayed in each direction since the relay started, and makes it reload its rules.
 
     Raises Unavailable if the relay does not respond.
@@ -84,5 +84,5 @@ def carried(folder: DevFolder) -> dict[Pair, int]:
         raise Unavailable(
             "dev.no_relay",
             "the relay between the regions is not responding",
-            hint=f"start it with `dwctl dev up --dir {shell_word(folder.root)}`; see its log in {folder.log(RELAY)}",
+            hint=f"start it with `dwctl dev up --dir {quote_for_shell(folder.root)}`; see its log in {folder.log(RELAY)}",
         ) from error

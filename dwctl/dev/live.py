@@ -35,13 +35,13 @@ def watch(folder: DevFolder, document: dict[str, Any]) -> None:
     if not console.is_terminal:
         for line in lines:
             print_line(line)
-        while running(folder, names):
+        while is_any_running(folder, names):
             time.sleep(REFRESH_SECONDS)
         return
     from rich.live import Live
 
     with Live(console=console, auto_refresh=False, vertical_overflow="crop") as live:
-        while running(folder, names):
+        while is_any_running(folder, names):
             try:
                 _follow(folder, names, live, console, lines)
             except DwError as error:
@@ -60,7 +60,7 @@ def endpoint_lines(document: dict[str, Any]) -> list[str]:
     ]
 
 
-def running(folder: DevFolder, names: list[str]) -> bool:
+def is_any_running(folder: DevFolder, names: list[str]) -> bool:
     return any(processes.live_pid(folder, name) is not None for name in names)
 
 
@@ -70,12 +70,12 @@ def _follow(folder: DevFolder, names: list[str], live: Live, console: Console, l
 
     samples: deque[tuple[float, int]] = deque(maxlen=RATE_SAMPLES)
     with connected(read_cluster(folder.cluster)) as client:
-        while running(folder, names):
+        while is_any_running(folder, names):
             status = cluster_status(client)
             samples.append((time.monotonic(), status.usage.bytes))
             head = [*lines, f"storing {rate(samples)}   Ctrl-C stops the cluster and keeps the data", ""]
             height = console.height - len(head) - 1
-            page = status_page.for_people(status, width=console.width, height=height)
+            page = status_page.render_status_page(status, width=console.width, height=height)
             live.update(Group(*head, page), refresh=True)
             time.sleep(REFRESH_SECONDS)
 

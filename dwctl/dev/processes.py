@@ -15,7 +15,7 @@ from pathlib import Path
 from dwctl.dev.layout import DevFolder, Supervision, daemon_names, load_plan
 from dwctl.files import write_whole
 from dwd.base.errors import Conflict, DwError, Unavailable
-from dwd.base.escaping import shell_word
+from dwd.base.escaping import quote_for_shell
 
 STOP_SECONDS = 15.0
 COMMAND_SECONDS = 60.0
@@ -85,7 +85,7 @@ def live_pid(folder: DevFolder, name: str) -> int | None:
     return pid if is_this_node and _read_state_letter(pid) not in {"Z", "X", ""} else None
 
 
-def adopt(folder: DevFolder, names: list[str]) -> None:
+def recover_pid_files(folder: DevFolder, names: list[str]) -> None:
     """Writes missing PID files for running daemons whose launcher was killed before it could write them."""
     missing = {str(folder.config(n).resolve()).encode(): n for n in names if live_pid(folder, n) is None}
     for entry in Path("/proc").glob("[0-9]*") if missing else ():
@@ -117,7 +117,7 @@ def start(folder: DevFolder, name: str, command: Sequence[str] = ()) -> int:
 
     `command` defaults to `dwd run`, and `--config FILE` is appended. A custom command must contain the argument `run`.
     """
-    adopt(folder, [name])
+    recover_pid_files(folder, [name])
     if (pid := live_pid(folder, name)) is not None:
         return pid
     with folder.log(name).open("ab") as log:
@@ -140,7 +140,7 @@ def signal_node(folder: DevFolder, name: str, number: signal.Signals) -> None:
         raise Unavailable(
             "dev.not_running",
             f"{name} is not running",
-            hint=f"start it: dwctl dev start {name} --dir {shell_word(folder.root)}",
+            hint=f"start it: dwctl dev start {name} --dir {quote_for_shell(folder.root)}",
         )
     try:
         (os.kill if supervision(folder) is None else os.killpg)(pid, number)
@@ -168,7 +168,7 @@ def _reap() -> None:
 
 def stop(folder: DevFolder, names: list[str]) -> list[str]:
     """Sends SIGTERM and SIGCONT, then SIGKILL after a timeout. Returns the names that needed SIGKILL."""
-    adopt(folder, names)
+    recover_pid_files(folder, names)
     for name in names:
         _send(folder, name, signal.SIGTERM)
         _send(folder, name, signal.SIGCONT)
@@ -198,5 +198,5 @@ def log_tail(folder: DevFolder, name: str) -> str:
 def require_down(folder: DevFolder, how: str) -> None:
     """Raises Conflict if any daemon is running. `how` completes the message, as in "without TLS"."""
     if any(live_pid(folder, name) for name in daemon_names(folder)):
-        hint = f"stop it first: `dwctl dev down --dir {shell_word(folder.root)}`"
+        hint = f"stop it first: `dwctl dev down --dir {quote_for_shell(folder.root)}`"
         raise Conflict("dev.running", f"this cluster is running {how}", hint=hint)

@@ -36,7 +36,7 @@ class Way:
         self.callers: set[asyncio.StreamWriter] = set()
         self._not_cut = asyncio.Event()
 
-    def obey(self, rule: Rule) -> None:
+    def apply_rule(self, rule: Rule) -> None:
         """Applies the rule, also to connections that exist."""
         if rule != self.rule:
             self.rule, self.shaper.free_at = rule, 0.0
@@ -49,7 +49,7 @@ class Way:
             for caller in self.callers:
                 caller.transport.abort()
 
-    async def passable(self) -> None:
+    async def wait_until_open(self) -> None:
         """Waits while the link is cut. Raises OSError when the connection has to end."""
         while self.rule.state is LinkState.CUT:
             await asyncio.wait_for(self._not_cut.wait(), SILENCE_SECONDS_MAX)
@@ -57,12 +57,16 @@ class Way:
             raise ConnectionResetError
 
 
-async def carry(out: Way, back: Way, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def proxy_connection(
+    out: Way, back: Way, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+) -> None:
     """Proxies one connection to the node at `port` until either side closes it."""
     out.callers.add(writer)
     try:
-        await out.passable()
-        await forward(reader, writer, (HOST, port), (out.shaper, out.passable), (back.shaper, out.passable))
+        await out.wait_until_open()
+        await forward(
+            reader, writer, (HOST, port), (out.shaper, out.wait_until_open), (back.shaper, out.wait_until_open)
+        )
     except OSError:
         pass  # the link was reset, or stayed cut for too long
     finally:
@@ -78,7 +82,7 @@ async def serve(config: Path) -> None:
     def reload_rules() -> None:
         rules = read_rules(DevFolder(root=config.parent.parent))
         for pair, way in ways.items():
-            way.obey(rules.get(pair, Rule()))
+            way.apply_rule(rules.get(pair, Rule()))
 
     def answer(_reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with closing(writer):
@@ -89,7 +93,7 @@ async def serve(config: Path) -> None:
     async with AsyncExitStack() as servers:
         for route in settings["route"]:
             source, target = route["source"], route["target"]
-            join = partial(carry, ways[source, target], ways[target, source], route["node_port"])
+            join = partial(proxy_connection, ways[source, target], ways[target, source], route["node_port"])
             server = await asyncio.start_server(join, HOST, route["port"], limit=PIECE_BYTES_MAX)
             servers.callback(server.close)
         await (await asyncio.start_server(answer, HOST, settings["port"])).serve_forever()

@@ -44,7 +44,7 @@ def choose(folder: DevFolder, wanted: str) -> Chosen:
         name = select(folder, plan, wanted).name
         return Chosen(folder=folder, plan=plan, names=[name], label=name)
     region, slash, node = wanted.partition("/")
-    region_folder = folder.region(load_federation(folder).named(region))
+    region_folder = folder.region(load_federation(folder).require_region(region))
     plan = load_plan(region_folder)
     names = [select(region_folder, plan, node).name] if slash else [each.name for each in plan.nodes]
     return Chosen(folder=region_folder, plan=plan, names=names, label=f"{region}/{names[0]}" if slash else region)

@@ -16,7 +16,7 @@ LIFE = timedelta(days=825)
 """Some clients reject certificates with a longer lifetime."""
 
 
-def offer_tls(folder: DevFolder) -> None:
+def ensure_s3_certificate(folder: DevFolder) -> None:
     """Creates the certificate if it is missing. Raises Conflict if daemons are running without it."""
     if folder.s3_certificate.exists():
         return

@@ -39,7 +39,7 @@ The bundle contains no object data. It may contain addresses and the names of bu
 
 
 class Archive:
-    """A support bundle being written. `add` and `miss` are thread-safe."""
+    """A support bundle being written. `add` and `record_missing` are thread-safe."""
 
     def __init__(self, tar: tarfile.TarFile, *, bytes_max: int, redacting: bool) -> None:
         self._tar = tar
@@ -66,7 +66,7 @@ class Archive:
             self.pieces.append({"name": name, "bytes": len(content), "cut_bytes": cut_bytes, "redacted": secrets})
             self._write(name, content)
 
-    def miss(self, name: str, why: str) -> None:
+    def record_missing(self, name: str, why: str) -> None:
         with self._lock:
             self.missing[name] = redact_text(why)[0] if self._redacting else why
 

@@ -18,7 +18,7 @@ from dwctl.context import NodeEntry
 from dwctl.diagnosis import doctor_page
 from dwctl.diagnosis.archive import Archive
 from dwctl.session import Client, as_document
-from dwctl.tables import Line, laid_out
+from dwctl.tables import Line, lay_out_table
 from dwctl.views import status_page
 from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
 
@@ -57,7 +57,7 @@ class Collector:
         try:
             reply: Any = self._client.ask(method, request, seconds=PIECE_SECONDS)
         except DwError as error:
-            self._archive.miss(f"cluster/{name}.json", error.message)
+            self._archive.record_missing(f"cluster/{name}.json", error.message)
             return
         self._archive.add(f"cluster/{name}.json", _to_json(reply))
         if name == "status":
@@ -76,7 +76,7 @@ class Collector:
                 piece = client.ask(client.diagnosis.GetPiece, wanted, seconds=PIECE_SECONDS)
                 self._archive.add(path, piece.content.decode(errors="replace"), cut_bytes=piece.cut_bytes)
         except DwError as error:
-            self._archive.miss(path, error.message)
+            self._archive.record_missing(path, error.message)
             if client is self._client and isinstance(error, Unavailable | DeadlineExceeded):
                 self._unreached.setdefault(node, []).append(name)
 
@@ -136,4 +136,6 @@ def _to_text(lines: Iterable[Line]) -> str:
 
 def _format_status(status: admin_pb2.ClusterStatusReply) -> str:
     head = "\n".join([status_page.title(status), *status_page.head(status), *status.reasons]) + "\n"
-    return "\n".join([head, *(_to_text(laid_out(section, TEXT_COLUMNS)) for section in status_page.tables(status))])
+    return "\n".join(
+        [head, *(_to_text(lay_out_table(section, TEXT_COLUMNS)) for section in status_page.tables(status))]
+    )

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from dwctl.tables import Column, Line, Table, table
-from dwd.base.escaping import visible
-from dwd.base.terminal import folded
+from dwd.base.escaping import escape_invisible
+from dwd.base.terminal import wrap_to_width
 from dwd.base.units import counted
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ def lines(found: diagnosis_pb2.RunChecksReply, width: int, *, everything: bool) 
     if gaps := list(dict.fromkeys(gap for check in found.checks for gap in check.missing)):
         yield from _render_field("incomplete", "bold", f"Some information is missing: {'; '.join(gaps)}.", "", width)
         yield []
-    for part in folded(summary(found), width):
+    for part in wrap_to_width(summary(found), width):
         yield [(part, "bold" if needs_attention(found) else "bold green")]
 
 
@@ -83,17 +83,17 @@ def _render_check(check: diagnosis_pb2.CheckResult, width: int, limit: int | Non
 
 def _render_command(label: str, line: str, width: int) -> Iterator[Line]:
     """Wraps a long command with backslash continuations, so that it can still be pasted into a shell."""
-    command, _, remark = visible(line).partition(" # ")
-    *continued, last = folded(command, width - INDENT - 2)
+    command, _, remark = escape_invisible(line).partition(" # ")
+    *continued, last = wrap_to_width(command, width - INDENT - 2)
     for part in continued:
         yield [(f"{label:<{INDENT}}", "dim"), (f"{part} \\", "cyan")]
         label = ""
     beside = remark and INDENT + len(last) + len(remark) + 4 <= width
     yield [(f"{label:<{INDENT}}", "dim"), (last, "cyan"), (f"  # {remark}" if beside else "", "dim")]
-    for part in folded(remark, width - INDENT - 2) if remark and not beside else ():
+    for part in wrap_to_width(remark, width - INDENT - 2) if remark and not beside else ():
         yield [(" " * INDENT, ""), (f"# {part}", "dim")]
 
 
 def _render_field(label: str, label_style: str, text: str, style: str, width: int) -> Iterator[Line]:
-    for number, part in enumerate(folded(visible(text), width - INDENT)):
+    for number, part in enumerate(wrap_to_width(escape_invisible(text), width - INDENT)):
         yield [(f"{'' if number else label:<{INDENT}}", label_style), (part, style)]

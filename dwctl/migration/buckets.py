@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from dwctl.migration.minio_export import BUCKET_FILES
 from dwctl.migration.minio_lifecycle import translate_lifecycle
-from dwctl.migration.minio_policies import means_the_same, narrowings, translate
+from dwctl.migration.minio_policies import describe_stricter_access, means_the_same, translate
 from dwctl.migration.plan import Plan
 from dwctl.migration.source import Source
 from dwd.base.errors import DwError
@@ -163,7 +163,7 @@ class BucketPlanner:
             return
         if checked.public:
             plan.notes.append(f"bucket {name} is public, as in MinIO; where {_COMPATIBLE} is off, also to users")
-        limits = dict.fromkeys(["versions and ACLs need actions of their own", *narrowings(document)])
+        limits = dict.fromkeys(["versions and ACLs need actions of their own", *describe_stricter_access(document)])
         plan.notes.append(f"under the policy of bucket {name}, {'; '.join(limits)}")
         if translated.denies:
             plan.notes.append(f"the Deny in the policy of bucket {name} also applies to users, unlike in MinIO")

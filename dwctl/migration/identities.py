@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from dwctl.credentials import now_unix_ms
 from dwctl.migration.minio_export import IamExport, Key
-from dwctl.migration.minio_policies import limit_key_policy, means_the_same, narrowings, translate
+from dwctl.migration.minio_policies import describe_stricter_access, limit_key_policy, means_the_same, translate
 from dwctl.migration.plan import Plan
 from dwd.base.errors import AlreadyExists, NotFound
 from dwd.base.units import first_few
@@ -128,7 +128,7 @@ class IdentityPlanner:
         self._by_user_name |= {name} if "aws:user" in translated.document else set()
 
     def _note_narrowings(self, holder: str, policy: object) -> None:
-        for what in dict.fromkeys(narrowings(json.dumps(policy))):
+        for what in dict.fromkeys(describe_stricter_access(json.dumps(policy))):
             self._narrowed[what].append(holder)
 
     def _has_same_policy(self, name: str, document: str) -> bool:

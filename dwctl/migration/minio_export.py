@@ -15,7 +15,7 @@ from datetime import UTC, datetime
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from dwctl.files import blaming
+from dwctl.files import convert_file_errors
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.units import MIB, format_bytes
@@ -175,7 +175,7 @@ def _require_small(size: int) -> None:
 def _translate_errors(path: Path, command: str) -> Iterator[None]:
     """Converts parsing errors to InvalidArgument. The message never quotes the export, which holds secrets."""
     try:
-        with blaming(path):
+        with convert_file_errors(path):
             yield
     except KeyError as error:
         why = f"it lacks {error.args[0]}"

@@ -6,7 +6,7 @@ Apart from actions and conditions, MinIO departs from AWS in these ways, and dwd
 * a resource without wildcards also matches with a final slash;
 * a bucket policy is consulted only for requests that are not signed.
 
-Invariant: where dwd cannot express the same, the result allows less, and `narrowings` says so.
+Invariant: where dwd cannot express the same, the result allows less, and `describe_stricter_access` says so.
 Source: Statement.IsAllowed, BPStatement.IsAllowed and Resource.Match in minio/pkg.
 """
 
@@ -77,7 +77,7 @@ def translate(policy: Any, *, of_bucket: bool = False) -> Translation:
     return Translation(document=document, dropped=tuple(dict.fromkeys(dropped)), denies=denies)
 
 
-def narrowings(document: str) -> Iterator[str]:
+def describe_stricter_access(document: str) -> Iterator[str]:
     """Describes the requests that dwd may deny under a policy, although MinIO allows them.
 
     The policy must be translatable.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from dwctl.jobs import follow_job, given, start_job
+from dwctl.jobs import drop_empty, follow_job, start_job
 from dwctl.migration.source import Source
 from dwctl.output import Output
 from dwctl.session import Client
@@ -33,11 +33,11 @@ class Transfers:
         self.results: dict[str, str] = {}
         self.failures: dict[str, str] = {}
 
-    def at_source(self) -> set[str]:
+    def list_source_buckets(self) -> set[str]:
         request = self._client.remotes_pb.ListRemoteBucketsRequest(name=self._remote)
         return set(self._client.ask(self._client.remotes.ListRemoteBuckets, request).buckets)
 
-    def mirrored(self) -> set[str]:
+    def list_mirrored_buckets(self) -> set[str]:
         return {job.arguments["here"] for job in self._list_jobs(MIRROR) if job.arguments["remote"] in self._aliases}
 
     def copy(self, buckets: Sequence[str], every_seconds: int) -> list[str]:
@@ -46,7 +46,7 @@ class Transfers:
         A mirror through another remote is replaced, because that may have a former address.
         """
         self._cancel((job for job in self._list_jobs(MIRROR) if job.arguments["remote"] != self._remote), buckets)
-        mirrored, unmirrored = self.mirrored(), []
+        mirrored, unmirrored = self.list_mirrored_buckets(), []
         for bucket in self._import({name: {} for name in buckets if name not in mirrored}):
             if len(mirrored) < MIRRORS_MAX:
                 _ = self._start(MIRROR, bucket, every=str(every_seconds), delete="yes")
@@ -92,7 +92,7 @@ class Transfers:
                     self.failures[bucket] = _CAUSES.get(ended.error_code) or ended.error or f"{job} is {ended.state}"
 
     def _start(self, kind: str, bucket: str, **more: str) -> str:
-        arguments = given(remote=self._remote, there=bucket, here=bucket, versions="yes", rate=self._rate, **more)
+        arguments = drop_empty(remote=self._remote, there=bucket, here=bucket, versions="yes", rate=self._rate, **more)
         return start_job(self._client, self._sink, kind, arguments)
 
     def _list_jobs(self, kind: str) -> Iterator[jobs_pb2.JobInfo]:

@@ -51,16 +51,16 @@ class Follower:
     def follow(self) -> None:
         """Follows the run to its end. An interrupt leaves it running.
 
-        Raises like `conclude`, or OutcomeUnknown if no node responds.
+        Raises like `print_run_result`, or OutcomeUnknown if no node responds.
         """
         see = f"see `dwctl runbook status {self._job} --follow{' --allow-scripts' if self._scripts else ''}`"
         while True:
             try:
                 with admin(self._context) as client:
-                    return conclude(self._watch(client), self._sink)
+                    return print_run_result(self._watch(client), self._sink)
             except KeyboardInterrupt:
                 hint = f"{see}, or undo it with `dwctl job cancel {self._job}`"
-                self._sink.interrupted(f"{self._job} is still running", hint, job=self._job)
+                self._sink.report_interrupt(f"{self._job} is still running", hint, job=self._job)
                 raise
             except DwError as error:
                 if not error.retryable:
@@ -178,7 +178,7 @@ def run_script(
         return process.returncode, output.read(OUTPUT_BYTES_MAX).decode(errors="replace")
 
 
-def conclude(run: pb.RunbookRun, sink: Output) -> None:
+def print_run_result(run: pb.RunbookRun, sink: Output) -> None:
     """Prints the end of a run. Raises DwError when it failed, Conflict when it was cancelled."""
     see = f"see `dwctl runbook status {run.job}`"
     sink.value(page.document(run), f"\n{run.job} done; {run.outcome}" if run.state == "done" else "")

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from dwctl.output import Output, print_line
 from dwctl.session import as_document
 from dwctl.tables import when
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.units import format_duration
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ def document(run: pb.RunbookRun) -> dict[str, Any]:
 
 
 def show_head(run: pb.RunbookRun) -> None:
-    given = "".join(f" {name}={visible(value)}" for name, value in sorted(run.parameters.items()) if value)
+    given = "".join(f" {name}={escape_invisible(value)}" for name, value in sorted(run.parameters.items()) if value)
     how = f"{run.job}, started {when(run.began_unix_ms)} by" if run.job else "dry run with the permissions of"
     print_line(f"{run.runbook}{given}\n{how} {run.started_by}\n")
 

@@ -29,7 +29,7 @@ class Trial:
         self._root, self._answers = root, answers
         self.context = str(root / "cluster")
 
-    def attend(self, job: str, step: pb.RunbookStep) -> None:
+    def respond_to_step(self, job: str, step: pb.RunbookStep) -> None:
         """Approves as another admin, or gives the prepared answer. Raises InvalidArgument where there is none."""
         if step.wants == "approval":
             approver = self._root / f"approver{len(step.replies) + 1}"

@@ -12,12 +12,12 @@ from typing import Any, Self
 from dwctl.conditions import parse_condition, wait_until
 from dwctl.context import find_cluster
 from dwctl.credentials import now_unix_ms
-from dwctl.jobs import require_done, states, submit_job
-from dwctl.plans import PLAN_SECONDS, agreed_to, plan_lines, plan_seconds
+from dwctl.jobs import require_done, submit_job, watch_job_states
+from dwctl.plans import PLAN_SECONDS, plan_lines, plan_seconds, to_agreed_plan
 from dwctl.scripting.calls import Method
 from dwctl.scripting.connections import Connections
 from dwd.base.errors import InvalidArgument, OutcomeUnknown, Unavailable
-from dwd.base.job_arguments import normalized
+from dwd.base.job_arguments import normalize_arguments
 from dwd.base.quantities import parse_duration
 from dwd.base.units import DAY_SECONDS
 from dwd.pb.admin.methods import AdminMethods
@@ -58,7 +58,7 @@ class Client(AdminMethods):
         `dwctl help jobs.md` lists kinds and arguments. Write `from_` for an argument that is a Python keyword.
         """
         texts = {name.removesuffix("_"): _format_argument(name, value) for name, value in arguments.items()}
-        texts = normalized(kind, texts, now_unix_ms())
+        texts = normalize_arguments(kind, texts, now_unix_ms())
         info = self.plan_job(kind=kind, arguments=texts, force=force)
         return Plan(self._connections, StartJobRequest(kind=kind, arguments=texts, force=force), info)
 
@@ -93,7 +93,7 @@ class Plan:
     def start(self) -> Job:
         """Starts exactly this plan. Raises Conflict if it has changed, or another operator started the job first."""
         with self._connections.connect() as admin:
-            return Job(self._connections, submit_job(admin, self._request, agreed_to(self.info)).job)
+            return Job(self._connections, submit_job(admin, self._request, to_agreed_plan(self.info)).job)
 
     def run(self, *, timeout: Duration = math.inf) -> JobInfo:
         """Starts the job, and waits as `Job.wait` does."""
@@ -116,7 +116,7 @@ class Job:
         deadline = time.monotonic() + _parse_timeout(timeout)
         try:
             with self._connections.connect() as admin:
-                yield from states(admin, self.id, lambda _: None, deadline=deadline)
+                yield from watch_job_states(admin, self.id, lambda _: None, deadline=deadline)
         except Unavailable as error:  # that class would tell the caller that nothing has changed
             message = f"cannot get the status of {self.id} from any node: {error.message}"
             raise OutcomeUnknown("job.not_over", message, hint="wait for the job again", job=self.id) from error

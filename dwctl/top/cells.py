@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from dwctl.tables import COLOURS
 from dwd.base.frozen import frozen
-from dwd.base.units import natural
+from dwd.base.units import natural_sort_key
 
 LEVELS = "▁▂▃▄▅▆▇█"
 NUMBER_CHARS = 5
@@ -22,7 +22,7 @@ class Cell:
 
     @property
     def order(self) -> tuple[float, str]:
-        return (0.0, natural(self.text)) if self.value is None else (self.value, "")
+        return (0.0, natural_sort_key(self.text)) if self.value is None else (self.value, "")
 
 
 UNKNOWN = Cell("-", "dim", -1.0)

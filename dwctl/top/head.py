@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING
 
 from dwctl.tables import Line
 from dwctl.top import cells
-from dwctl.top.lines import spread, width_of_line
+from dwctl.top.lines import justify_line, width_of_line
 from dwctl.top.panels import clock_time
 from dwctl.top.rates import HISTORY_MAX, Flow, Rates
 from dwctl.views import heal_page, status_page
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.units import counted, format_bytes
 
 if TYPE_CHECKING:
@@ -29,11 +29,11 @@ def head(found: diagnosis_pb2.Overview, rates: Rates, width: int, *, reasons_max
     reasons = [*found.status.reasons, *found.heal.alarms]
     for number, reason in enumerate(reasons[:reasons_max], 1):
         more = len(reasons) - number if number == reasons_max else 0
-        lines.append(spread([(f" ▲ {reason}", "yellow")], [(f"+{more} more " if more else "", "dim")], width))
+        lines.append(justify_line([(f" ▲ {reason}", "yellow")], [(f"+{more} more " if more else "", "dim")], width))
     return lines
 
 
-def sentences(found: diagnosis_pb2.Overview, rates: Rates) -> list[str]:
+def format_plain_header(found: diagnosis_pb2.Overview, rates: Rates) -> list[str]:
     """Returns the header as plain, untruncated lines for piped output."""
     status = found.status
     figures = (
@@ -41,7 +41,7 @@ def sentences(found: diagnosis_pb2.Overview, rates: Rates) -> list[str]:
         for line in (*_render_traffic(rates, 0), _render_healing(found))
     )
     texts = (status_page.title(status), status_page.usage_line(status), *figures, *status.reasons, *found.heal.alarms)
-    return [visible(line) for line in texts]
+    return [escape_invisible(line) for line in texts]
 
 
 def _render_title(overview: diagnosis_pb2.Overview, width: int) -> Line:
@@ -61,7 +61,7 @@ def _render_title(overview: diagnosis_pb2.Overview, width: int) -> Line:
     right: Line = [(f"{clock_time(status.now_unix_ms)} ", "dim")]
     if width_of_line([*left, *right]) + len(stored) + 4 <= width:
         left.append((f"   {stored}", ""))
-    return spread(left, right, width) if width_of_line([*left, *right]) < width else left
+    return justify_line(left, right, width) if width_of_line([*left, *right]) < width else left
 
 
 def _render_traffic(rates: Rates, width: int) -> list[Line]:
@@ -83,7 +83,7 @@ def _render_traffic(rates: Rates, width: int) -> list[Line]:
         line = [_render_label(name), *figures[:-1]]
         room = min(HISTORY_MAX, width - max(FIGURES_CHARS, width_of_line(line) + 1) - 1)
         drawn = cells.sparkline((sample[position] for sample in rates.history), room)
-        lines.append(spread(line, [(f"{drawn} ", style)], width) if room >= SPARKLINE_CELLS_MIN else line)
+        lines.append(justify_line(line, [(f"{drawn} ", style)], width) if room >= SPARKLINE_CELLS_MIN else line)
     return lines
 
 

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from dwctl.tables import Line
-from dwd.base.escaping import visible
-from dwd.base.terminal import columns_of
+from dwd.base.escaping import escape_invisible
+from dwd.base.terminal import display_width
 
 ONE_WIDE = dict.fromkeys(map(ord, "▁▂▃▄▅▆▇█━╌─●▲…↑↓←→·"), "x")
 """The single-width symbols that top draws. Listing them avoids most Unicode width lookups."""
 
 
 def width_of_text(text: str) -> int:
-    return len(text) if text.isascii() else columns_of(text.translate(ONE_WIDE))
+    return len(text) if text.isascii() else display_width(text.translate(ONE_WIDE))
 
 
 def width_of_line(line: Line) -> int:
@@ -20,7 +20,7 @@ def width_of_line(line: Line) -> int:
 
 def cut(line: Line, width: int) -> Line:
     """Escapes control characters and truncates the line to `width` columns."""
-    line = [(visible(text), style) for text, style in line]
+    line = [(escape_invisible(text), style) for text, style in line]
     if width_of_line(line) <= width:
         return line
     pieces: Line = []
@@ -36,7 +36,7 @@ def cut(line: Line, width: int) -> Line:
     return pieces
 
 
-def spread(left: Line, right: Line, width: int, *, fill: tuple[str, str] = (" ", "")) -> Line:
+def justify_line(left: Line, right: Line, width: int, *, fill: tuple[str, str] = (" ", "")) -> Line:
     """Aligns `right` to the right edge, and truncates `left` to make room."""
     room = width - width_of_line(right)
     left = cut(left, room)

@@ -50,7 +50,7 @@ class Poller:
 
 def picture_of(found: diagnosis_pb2.Overview, rates: Rates) -> Picture:
     """Updates `rates` with the overview and builds the panels."""
-    rates.take(found)
+    rates.update(found)
     return Picture(found=found, rates=rates, panels=panels(found, rates))
 
 

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from dwctl.tables import PADDING, Column, Line, Table, shown
+from dwctl.tables import PADDING, Column, Line, Table, select_visible_columns
 from dwctl.top.cells import NUMBER_CHARS
 from dwctl.top.head import head
-from dwctl.top.lines import cut, spread, width_of_line, width_of_text
+from dwctl.top.lines import cut, justify_line, width_of_line, width_of_text
 from dwctl.top.panels import Panel, Row
 from dwctl.top.rates import Rates
 from dwctl.top.view import KEYS, View
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.frozen import frozen
-from dwd.base.terminal import folded
+from dwd.base.terminal import wrap_to_width
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import diagnosis_pb2
@@ -49,7 +49,7 @@ def page(picture: Picture, view: View, width: int, height: int) -> list[Line]:
     """Returns exactly `height` lines, none wider than `width`."""
     lines = head(picture.found, picture.rates, width, reasons_max=max(1, height // 12))
     if picture.trouble:
-        lines[0] = spread([(f" {picture.trouble}", "bold red reverse")], [], width, fill=(" ", "red reverse"))
+        lines[0] = justify_line([(f" {picture.trouble}", "bold red reverse")], [], width, fill=(" ", "red reverse"))
     room = max(0, height - 1 - len(lines))
     if view.helping:
         lines += _render_fields("keys", KEYS, view, width, room)
@@ -61,7 +61,7 @@ def page(picture: Picture, view: View, width: int, height: int) -> list[Line]:
     return [cut(line, width) for line in (*body, _render_footer(view, width))][:height]
 
 
-def still(picture: Picture, view: View, width: int) -> list[Line]:
+def render_snapshot(picture: Picture, view: View, width: int) -> list[Line]:
     """Returns the head and every row, for output that scrolls."""
     lines = head(picture.found, picture.rates, width, reasons_max=len(picture.found.status.reasons) + 1)
     return below(lines, picture.panels, view, width)
@@ -113,10 +113,10 @@ def _render_panel(
         ]
         lines.append([(" ", ""), *_align_cells(panel, sizes, names)])
     for index, row in enumerate(on_screen, first):
-        line = _align_cells(panel, sizes, [(visible(cell.text), cell.style) for cell in row.cells])
+        line = _align_cells(panel, sizes, [(escape_invisible(cell.text), cell.style) for cell in row.cells])
         if focused and index == position:
             text = "".join(text for text, _ in line)
-            lines.append(spread([(f">{text}", "reverse")], [], width, fill=(" ", "reverse")))
+            lines.append(justify_line([(f">{text}", "reverse")], [], width, fill=(" ", "reverse")))
         else:
             lines.append([(" ", ""), *line])
     return lines
@@ -128,13 +128,13 @@ def _sizes(panel: Panel, rows: Sequence[Row], width: int, *, keep: int) -> dict[
         max(
             len(column.name) * panel.headed,
             NUMBER_CHARS * column.is_number,
-            *(width_of_text(visible(row.cells[i].text)) for row in rows),
+            *(width_of_text(escape_invisible(row.cells[i].text)) for row in rows),
         )
         for i, column in enumerate(panel.columns)
     ]
     columns = tuple(Column(name="", rank=0 if i == keep else column.rank) for i, column in enumerate(panel.columns))
     sketch = Table(title=panel.name, columns=columns, rows=(tuple("x" * size for size in widths),))
-    return {i: widths[i] for i in shown(sketch, width)}
+    return {i: widths[i] for i in select_visible_columns(sketch, width)}
 
 
 def _align_cells(panel: Panel, sizes: dict[int, int], cells: Line) -> Line:
@@ -151,7 +151,7 @@ def _render_rule(title: str, text: str, remark: str, width: int, *, focused: boo
     style = "cyan" if focused else "dim"
     left: Line = [("─ ", style), (title, "bold cyan" if focused else "bold"), (f" · {text} " if text else " ", "dim")]
     right: Line = [(f" {remark} ", "dim"), ("─", style)] if remark else []
-    return spread(left, right if width_of_line([*left, *right]) < width else [], width, fill=("─", style))
+    return justify_line(left, right if width_of_line([*left, *right]) < width else [], width, fill=("─", style))
 
 
 def _opened(panel: Panel, view: View, width: int, room: int) -> list[Line]:
@@ -172,8 +172,8 @@ def _render_fields(title: str, facts: Sequence[tuple[str, str]], view: View, wid
     labels = min(max(len(name) for name, _ in facts), width // 3)
     lines: list[Line] = []
     for name, text in facts:
-        for number, part in enumerate(folded(visible(text), max(1, width - labels - PADDING - 2))):
-            label = spread([("" if number else name, "dim")], [], labels)
+        for number, part in enumerate(wrap_to_width(escape_invisible(text), max(1, width - labels - PADDING - 2))):
+            label = justify_line([("" if number else name, "dim")], [], labels)
             lines.append([(" ", ""), *label, (" " * PADDING, ""), (part, "")])
     view.scrolled = max(0, min(view.scrolled, len(lines) - (room - 1)))
     more = "more ↓" if view.scrolled + room - 1 < len(lines) else ""

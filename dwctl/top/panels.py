@@ -16,7 +16,7 @@ from dwctl.views import job_display
 from dwctl.views.status_page import group_state
 from dwd.base.frozen import frozen
 from dwd.base.ids import group_kind
-from dwd.base.units import counted, format_bytes, format_duration, natural
+from dwd.base.units import counted, format_bytes, format_duration, natural_sort_key
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2, alerts_pb2, diagnosis_pb2, events_pb2, jobs_pb2, shards_pb2
@@ -215,7 +215,8 @@ def _build_shard_row(group: admin_pb2.GroupInfo, shard: shards_pb2.ShardInfo | N
     if shard is not None and shard.job and group.leader:
         state = Cell(_SHARD_JOBS.get(shard.job_kind, shard.job_kind), "cyan")
     voters = sorted(
-        (names.get(member.node, member.node) for member in group.members if member.role == "voter"), key=natural
+        (names.get(member.node, member.node) for member in group.members if member.role == "voter"),
+        key=natural_sort_key,
     )
     row = (
         *(
@@ -277,7 +278,7 @@ def _render_histogram(flow: Flow) -> Facts:
 
 def _build_job_row(job: jobs_pb2.JobInfo) -> Row:
     done = min(1.0, job.done / job.total) if job.total else job.step / max(1, len(job.steps))
-    waits = job_display.waits_for(job_display.Seen(job=job))
+    waits = job_display.describe_blocker(job_display.Seen(job=job))
     doing = "  ".join(filter(None, (job_display.step_of(job), job_display.counts_of(job), waits)))
     row = (
         *(Cell(job.job, "bold"), Cell(job.kind), cells.bar(done, high=2), cells.share(done, high=2)),

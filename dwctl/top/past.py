@@ -12,7 +12,7 @@ from dwctl.top import cells
 from dwctl.top.cells import Cell
 from dwctl.top.panels import EVENT_COLUMNS, Panel, Row, event_row, figure_column
 from dwd.base.frozen import frozen
-from dwd.base.units import natural
+from dwd.base.units import natural_sort_key
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import events_pb2, metrics_pb2
@@ -89,7 +89,7 @@ class Past:
         return values_of(matches[0], self.courses) if matches else []
 
 
-def ask(client: Client, seconds: int, width: int) -> Past:
+def fetch_history(client: Client, seconds: int, width: int) -> Past:
     def run_queries(which: list[tuple[str, str]], window: int, **span: int) -> metrics_pb2.QueryMetricsReply:
         queries = [_MEASURES[name] | {"by": [by] * bool(by), "window_seconds": window} for name, by in which]
         request = client.metrics_pb.QueryMetricsRequest(queries=queries, **span)
@@ -120,7 +120,7 @@ def head(past: Past, width: int) -> Iterator[Line]:
 
 def panels(past: Past) -> tuple[Panel, ...]:
     nodes = []
-    for name, stats in sorted(past.figures("node").items(), key=lambda item: natural(item[0])):
+    for name, stats in sorted(past.figures("node").items(), key=lambda item: natural_sort_key(item[0])):
         row = (
             *(
                 Cell(name, "bold"),

@@ -72,7 +72,7 @@ class Rates:
         self.node_history: dict[str, deque[float]] = {}
         self._last: diagnosis_pb2.Overview | None = None
 
-    def take(self, now: diagnosis_pb2.Overview) -> None:
+    def update(self, now: diagnosis_pb2.Overview) -> None:
         last, self._last = self._last, now
         self.nodes, self.operations = {}, {op.name: Flow() for node in now.traffic for op in node.operations}
         if last is None:

@@ -30,7 +30,7 @@ _SEQUENCES = {"A": "up", "B": "down", "C": "right", "D": "left", "H": "home", "F
 _SEQUENCES |= {"1~": "home", "4~": "end", "5~": "page up", "6~": "page down"}
 
 
-def keys_in(typed: bytes) -> list[str]:
+def decode_keys(typed: bytes) -> list[str]:
     """Decodes input bytes to key names. An unknown escape sequence becomes an empty string."""
     sequences = _KEY.findall(typed.decode(errors="ignore"))
     return [_NAMES.get(key, key) if len(key) == 1 else _SEQUENCES.get(key[2:], "") for key in sequences]
@@ -84,7 +84,7 @@ class Screen:
             return []
         with suppress(OSError):
             if typed := os.read(self._keyboard, 1024):
-                return keys_in(typed)
+                return decode_keys(typed)
         raise EOFError
 
     def draw(self, lines: Sequence[Line]) -> None:

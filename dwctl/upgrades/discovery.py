@@ -12,7 +12,7 @@ from dwctl.invocation import current
 from dwctl.releases import is_before
 from dwctl.session import STATUS_SECONDS, Client, admin, cluster_status
 from dwd.base.errors import DwError, OutcomeUnknown, VersionRefused
-from dwd.base.units import first_few, natural
+from dwd.base.units import first_few, natural_sort_key
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import upgrades_pb2
@@ -48,7 +48,9 @@ def _connect_to_capable_node(first: Client) -> Iterator[Client]:
             hint=f"{first_few(silent)} may support them; retry once it is back" if silent else BY_HAND,
         )
     # Tokens are accepted at different addresses, which only the token's context lists.
-    with connect(first.cluster if first.cluster.token else first.cluster.reached_at(addresses), KNOWN_SINCE) as client:
+    with connect(
+        first.cluster if first.cluster.token else first.cluster.with_addresses_first(addresses), KNOWN_SINCE
+    ) as client:
         yield client
 
 
@@ -69,7 +71,7 @@ def upgrade_status(first: Client, number: int = 0) -> upgrades_pb2.UpgradeStatus
 
 def _infer_status(client: Client, why: DwError) -> upgrades_pb2.UpgradeStatus:
     status: upgrades_pb2.UpgradeStatus = client.upgrades_pb.UpgradeStatus(summary=why.message, next=why.hint)
-    for node in sorted(cluster_status(client).nodes, key=lambda node: natural(node.name)):
+    for node in sorted(cluster_status(client).nodes, key=lambda node: natural_sort_key(node.name)):
         status.nodes.add(name=node.name, zone=node.zone, state=node.state, release=node.version)
     request = client.jobs_pb.ListJobsRequest(over=True, kind="upgrade.roll", limit=1)
     for job in client.ask(client.jobs.ListJobs, request, seconds=STATUS_SECONDS).jobs:
@@ -83,7 +85,7 @@ def _infer_status(client: Client, why: DwError) -> upgrades_pb2.UpgradeStatus:
     return status
 
 
-def await_return(context: str | None, nodes: Collection[str], left: str) -> None:
+def wait_for_rollback(context: str | None, nodes: Collection[str], left: str) -> None:
     """Waits until the nodes run a release other than `left`. Raises OutcomeUnknown.
 
     A rollback job to 1.0 cannot confirm this, because its last node switches only after ending the job.

@@ -76,7 +76,7 @@ def _format_progress(passage: upgrades_pb2.UpgradePassage | None) -> tuple[str, 
     return (f"{change}: {passage.reason}" if passage.reason else change, *took, whole)
 
 
-def drawn(found: upgrades_pb2.UpgradeStatus, width: int) -> RenderableType:
+def render_status(found: upgrades_pb2.UpgradeStatus, width: int) -> RenderableType:
     """Returns the status as a page that is refreshed in place."""
     from rich.console import Group
     from rich.text import Text

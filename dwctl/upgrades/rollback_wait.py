@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from dwctl.jobs import More
-from dwctl.upgrades.discovery import await_return, upgrade_status
+from dwctl.upgrades.discovery import upgrade_status, wait_for_rollback
 from dwd.base.errors import DwError
 
 if TYPE_CHECKING:
@@ -26,7 +26,9 @@ def awaiting_rollback(context: str | None, client: AdminClient, target: str = ""
     before = upgrade_status(client)
 
     def wait_for_nodes(_job: str) -> Mapping[str, object]:
-        await_return(context, {node.name for node in before.nodes if node.release}, target or before.upgrade.target)
+        wait_for_rollback(
+            context, {node.name for node in before.nodes if node.release}, target or before.upgrade.target
+        )
         return {}
 
     try:

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from dwctl.tables import Column, Table, for_terminal, table, when
-from dwd.base.redundancy import single_copies
-from dwd.base.units import counted, format_bytes, format_duration, natural
+from dwd.base.redundancy import describe_single_copies
+from dwd.base.units import counted, format_bytes, format_duration, natural_sort_key
 
 if TYPE_CHECKING:
     from rich.console import Group, RenderableType
@@ -30,7 +30,7 @@ def title(found: heal_pb2.HealStatusReply) -> str:
     if found.uncounted_shards or not found.HasField("degraded"):
         return "not known yet: blocks are being counted"
     if not found.degraded and not found.todo_bytes and not found.stored.underprotected_blocks:
-        single = single_copies(found.single_copy_buckets, len(found.nodes), found.stored.single_copy_blocks)
+        single = describe_single_copies(found.single_copy_buckets, len(found.nodes), found.stored.single_copy_blocks)
         state = f"nothing to repair, but {single}" if single else "all blocks are fully redundant"
         if found.stranded:
             return f"{state}; {found.stranded} cannot be moved until more devices are added"
@@ -100,7 +100,7 @@ def devices(found: heal_pb2.HealStatusReply) -> Table:
             )
             for d in found.devices
         ),
-        key=lambda row: (natural(row[0]), row[1]),
+        key=lambda row: (natural_sort_key(row[0]), row[1]),
     )
     return table("devices", columns, rows)
 
@@ -128,7 +128,7 @@ def nodes(found: heal_pb2.HealStatusReply) -> Table:
             )
             for n in found.nodes
         ),
-        key=lambda row: natural(row[0]),
+        key=lambda row: natural_sort_key(row[0]),
     )
     return table("nodes", columns, rows)
 
@@ -137,7 +137,7 @@ def _format_rate(rate: float) -> str:
     return f"{format_bytes(int(rate))}/s"
 
 
-def parked(found: heal_pb2.HealStatusReply) -> Table:
+def deferred_repairs_table(found: heal_pb2.HealStatusReply) -> Table:
     rows = [
         (p.block, f"{p.bucket}/{p.key}", p.cause, str(p.tries), f"{p.again_seconds:.0f} s", p.reason)
         for p in found.parked
@@ -190,7 +190,7 @@ def repairs(found: heal_pb2.ListRepairsReply, names: dict[str, str]) -> Table:
     return table("repairs", columns, rows)
 
 
-def for_people(
+def render_heal_page(
     found: heal_pb2.HealStatusReply, *, now_ms: int, width: int, height: int | None = None, most_bytes: int = 0
 ) -> Group:
     """Returns the page. `most_bytes` is the largest backlog seen while watching, and scales the progress bar."""
@@ -206,7 +206,7 @@ def for_people(
     parts += [Text(line) for line in lines(found, now_ms)]
     shown = [classes(found), nodes(found), devices(found)]
     if found.parked:
-        shown.append(parked(found))
+        shown.append(deferred_repairs_table(found))
     used = len(parts)
     for section in shown:
         if height is not None and used + len(section.rows) + 3 > height:

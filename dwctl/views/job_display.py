@@ -77,7 +77,7 @@ class Bar:
             parts.TextColumn("{task.fields[counts]}", markup=False),
             parts.TimeRemainingColumn(compact=True),
             parts.TextColumn("{task.fields[blocker]}", markup=False, style="yellow"),
-            console=sink.messages(),
+            console=sink.stderr_console(),
             transient=True,
         )
 
@@ -93,13 +93,13 @@ class Bar:
             total=total,
             step=f"{job.job}  {step_of(job)}",
             counts=counts_of(job) + rate,
-            blocker=waits_for(seen),
+            blocker=describe_blocker(seen),
         )
 
 
 def line(seen: Seen) -> str:
     """Renders the job in one line."""
-    parts = [seen.job.job, step_of(seen.job), counts_of(seen.job), waits_for(seen)]
+    parts = [seen.job.job, step_of(seen.job), counts_of(seen.job), describe_blocker(seen)]
     return "  ".join(part for part in parts if part)
 
 
@@ -117,7 +117,7 @@ def counts_of(job: jobs_pb2.JobInfo) -> str:
     return f"{done} of {amount(job.total, job.unit)}"
 
 
-def waits_for(seen: Seen) -> str:
+def describe_blocker(seen: Seen) -> str:
     if seen.trouble:
         return seen.trouble
     if seen.job.state == "queued":

@@ -118,7 +118,7 @@ def movements(plan: layout_pb2.LayoutPlan) -> Table:
     return table("devices", columns, rows)
 
 
-def survivals(plan: layout_pb2.LayoutPlan) -> Table:
+def loss_tolerance_table(plan: layout_pb2.LayoutPlan) -> Table:
     """Returns a row for each profile and level: the losses tolerated before, during and after the change."""
     columns = (
         "profile",

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from dwctl.tables import Column, Table, for_terminal, table
-from dwd.base.units import counted, format_bytes, natural
+from dwd.base.units import counted, format_bytes, natural_sort_key
 
 if TYPE_CHECKING:
     from rich.console import Group, RenderableType
@@ -105,7 +105,7 @@ def tables(found: consensus_pb2.RaftStatusReply) -> list[Table]:
 
 def _build_node_table(status: consensus_pb2.RaftStatusReply) -> Table:
     rows = []
-    for node in sorted(status.nodes, key=lambda n: natural(n.name or n.id)):
+    for node in sorted(status.nodes, key=lambda n: natural_sort_key(n.name or n.id)):
         up = node.state == "up"
         clock = f"{node.clock_offset_seconds * 1000:+.0f} ms{' off' if node.clock_off else ''}" if up else "-"
         sync = f"{node.sync_seconds * 1000:.1f} ms{' slow' if node.disk_slow else ''}" if node.sync_seconds else "-"
@@ -118,7 +118,7 @@ def members(found: consensus_pb2.RaftStatusReply) -> Table:
     return _build_member_table(found.groups, names_of(found), with_group=False)
 
 
-def for_people(
+def render_raft_page(
     found: consensus_pb2.RaftStatusReply, *, width: int, height: int | None = None, whole: bool = False
 ) -> Group:
     """Returns the page. `whole` shows every group as a block. What exceeds `height` is omitted, with a notice."""
@@ -245,7 +245,7 @@ def _format_member(member: consensus_pb2.RaftMember, names: Mapping[str, str]) -
 def _sort_members(
     members: Iterable[consensus_pb2.RaftMember], names: Mapping[str, str]
 ) -> list[consensus_pb2.RaftMember]:
-    return sorted(members, key=lambda m: (m.role == "learner", natural(names.get(m.node, m.node))))
+    return sorted(members, key=lambda m: (m.role == "learner", natural_sort_key(names.get(m.node, m.node))))
 
 
 # -- a group as a block --------------------------------------------------------------------------------------------

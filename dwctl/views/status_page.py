@@ -7,8 +7,8 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from dwctl.tables import Column, Table, for_terminal, table, when
-from dwd.base.redundancy import single_copies
-from dwd.base.units import counted, format_bytes, format_duration, natural, time_left
+from dwd.base.redundancy import describe_single_copies
+from dwd.base.units import counted, format_bytes, format_duration, natural_sort_key, time_left
 
 if TYPE_CHECKING:
     from rich.console import Group, RenderableType
@@ -75,7 +75,7 @@ def blocks_line(found: admin_pb2.ClusterStatusReply) -> str:
     total = counted(blocks.blocks, "block", commas=True)
     if not blocks.HasField("blocks_degraded"):
         return f"{total}: redundancy is being counted, {blocks.gc_pending:,} awaiting GC"
-    if single := single_copies(blocks.single_copy_buckets, len(found.nodes), blocks.stored.single_copy_blocks):
+    if single := describe_single_copies(blocks.single_copy_buckets, len(found.nodes), blocks.stored.single_copy_blocks):
         at_risk = f"{blocks.blocks_at_risk:,} one failure from unreadable, " if blocks.blocks_at_risk else ""
         counts = f"{blocks.blocks_degraded:,} degraded, {at_risk}{blocks.gc_pending:,} awaiting GC"
         return f"{total}: {counts}; {single}"
@@ -163,7 +163,7 @@ def tables(found: admin_pb2.ClusterStatusReply) -> tuple[Table, Table, Table]:
     return _build_node_table(found), _build_group_table(found.groups, names), _build_device_table(found, names)
 
 
-def for_people(found: admin_pb2.ClusterStatusReply, *, width: int, height: int | None = None) -> Group:
+def render_status_page(found: admin_pb2.ClusterStatusReply, *, width: int, height: int | None = None) -> Group:
     """Returns the page. A live view cannot scroll, so tables beyond `height` shrink to one line each, last first."""
     from rich.console import Group
     from rich.text import Text
@@ -246,7 +246,7 @@ def _build_node_table(status: admin_pb2.ClusterStatusReply) -> Table:
         Column(name="id", rank=4, is_id=True),
     )
     rows = []
-    for node in sorted(status.nodes, key=lambda n: natural(n.name)):
+    for node in sorted(status.nodes, key=lambda n: natural_sort_key(n.name)):
         is_up = node.state == "up"
         memory = format_bytes(node.memory_bytes + node.child_memory_bytes) if is_up else "-"
         lag = f"{node.loop_lag_seconds * 1000:.0f} ms" if is_up else "-"
@@ -269,7 +269,7 @@ def _build_group_table(groups: Iterable[admin_pb2.GroupInfo], names: Mapping[str
     )
     rows = []
     for group in groups:
-        members = sorted(group.members, key=lambda m: (m.role != "voter", natural(names.get(m.node, m.node))))
+        members = sorted(group.members, key=lambda m: (m.role != "voter", natural_sort_key(names.get(m.node, m.node))))
         text = ", ".join(_format_member(member, names) for member in members)
         leader = names.get(group.leader, group.leader) or "none"
         text += " [asleep]" if group.hibernating else ""
@@ -297,7 +297,7 @@ def _build_device_table(status: admin_pb2.ClusterStatusReply, names: Mapping[str
         Column(name="why"),
     )
     rows = []
-    for device in sorted(status.devices, key=lambda d: (natural(names.get(d.node, d.node)), d.id)):
+    for device in sorted(status.devices, key=lambda d: (natural_sort_key(names.get(d.node, d.node)), d.id)):
         known = bool(device.total_bytes)
         sizes = (format_bytes(device.used_bytes), format_bytes(device.free_bytes), f"{device.fragments:,}")
         shown = sizes if known else ("-", "-", "-")

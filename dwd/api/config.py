@@ -14,7 +14,7 @@ from dwd.base.validation.rules import Rule
 from dwd.blocks.placement.core.profiles import parse_profile
 from dwd.runtime.config.sections import Section, split_list
 from dwd.runtime.config.values import Auto, Size, TextRules
-from dwd.runtime.resources import suitable_workers
+from dwd.runtime.resources import choose_worker_count
 
 
 def _is_profile(name: str) -> bool:
@@ -156,7 +156,7 @@ class S3(Section):
 class Gateway(Section):
     """Worker processes that serve S3 alongside the daemon, for machines with many cores."""
 
-    workers: Annotated[int, Auto(suitable_workers)] = Field(
+    workers: Annotated[int, Auto(choose_worker_count)] = Field(
         default=0,
         ge=0,
         le=64,

@@ -53,7 +53,7 @@ class StoredBlock:
         return bool(self.handoffs or self.missing)
 
     @property
-    def not_as_wanted(self) -> bool:
+    def lacks_target_redundancy(self) -> bool:
         """Whether the block needs repair or re-encoding to reach its intended redundancy."""
         return bool(self.handoffs or self.missing or self.wanted)
 
@@ -78,7 +78,7 @@ class BundleMember:
         return self.plain if self.packing else self.length
 
 
-def lies_in_depot(profile: str) -> bool:
+def is_remote_tier_profile(profile: str) -> bool:
     """Returns whether blocks of this profile are in a remote tier, and so have no fragments on any device."""
     return profile.startswith(DEPOT_MARK)
 

@@ -68,7 +68,7 @@ def card_numbers(data: bytes) -> Iterator[tuple[int, int, str]]:
                 yield match.start(), match.end(), digits
 
 
-def masked(digits: str) -> str:
+def mask_card_digits(digits: str) -> str:
     """Returns the first six and the last four digits, with stars between them."""
     return digits[:6] + "*" * (len(digits) - 10) + digits[-4:]
 
@@ -80,7 +80,7 @@ def mask_card_numbers(text: str) -> str:
 
 def _mask(match: re.Match[str]) -> str:
     digits = _extract_card_number(match[0], match["gap"] or "") if match["gap"] or match[0].isdigit() else ""
-    return masked(digits) if digits else match[0]
+    return mask_card_digits(digits) if digits else match[0]
 
 
 def _extract_card_number(written: str, gap: str) -> str:

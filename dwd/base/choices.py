@@ -16,7 +16,7 @@ _BOOLEANS |= dict.fromkeys(("false", "no", "off", "disabled", "f", "n", "0"), Fa
 def parse_choice(choices: type[Choice], text: str, what: str, code: str, *, unsaid: Collection[str] = ()) -> Choice:
     """Returns the matching member, or raises InvalidArgument with `code`. The hint omits the choices in `unsaid`."""
     try:
-        return choices(spelled_as(text, choices))
+        return choices(match_spelling(text, choices))
     except ValueError:
         hint = f"use one of: {', '.join(choice for choice in choices if choice not in unsaid)}"
         raise InvalidArgument(code, f"unknown {what} {text[:40]!r}", hint=hint) from None
@@ -27,7 +27,7 @@ def parse_boolean(text: str) -> bool | None:
     return _BOOLEANS.get(text.strip().lower())
 
 
-def spelled_as(text: str, words: Iterable[str]) -> str:
+def match_spelling(text: str, words: Iterable[str]) -> str:
     """Returns the matching word, or the text unchanged. "True" matches "on", and "KEY_USE" matches "key-use"."""
     normalized = _normalize(text)
     matches = [word for word in words if _normalize(word) == normalized]

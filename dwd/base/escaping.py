@@ -19,12 +19,12 @@ _KEYCAP = re.compile(r"(?<=[0-9#*])\ufe0f\u20e3")
 _BEYOND_ASCII = re.compile(r"[^ -~]")
 
 
-def code_points(text: str) -> str:
+def escape_code_points(text: str) -> str:
     r"""Writes characters as Python does: `\n`, `\x1b`, `\u202e`."""
     return text.encode("unicode_escape").decode()
 
 
-def visible(text: str, keep: str = "", escape: Callable[[str], str] = code_points) -> str:
+def escape_invisible(text: str, keep: str = "", escape: Callable[[str], str] = escape_code_points) -> str:
     """Escapes control characters and characters that hide or reorder text, except for those in `keep`.
 
     A second call changes nothing more, so a caller may escape a text early in order to measure it.
@@ -32,21 +32,21 @@ def visible(text: str, keep: str = "", escape: Callable[[str], str] = code_point
     if text.isprintable() and (text.isascii() or not _BLANKS.search(text)):
         return text
     return _BEYOND_ASCII.sub(
-        lambda match: match[0] if match[0] in keep or shows(text, match.start()) else escape(match[0]), text
+        lambda match: match[0] if match[0] in keep or is_visible_at(text, match.start()) else escape(match[0]), text
     )
 
 
-def visible_lines(text: str) -> str:
-    """Escapes like `visible`, but keeps tabs and the ends of lines."""
-    return "\r\n".join(visible(part, keep="\n\t") for part in text.split("\r\n"))
+def escape_lines(text: str) -> str:
+    """Escapes like `escape_invisible`, but keeps tabs and the ends of lines."""
+    return "\r\n".join(escape_invisible(part, keep="\n\t") for part in text.split("\r\n"))
 
 
-def visible_json(text: str) -> str:
-    """Escapes like `visible`, in such a way that JSON keeps its value."""
-    return visible(text, keep="\n", escape=lambda character: json.dumps(character)[1:-1])
+def escape_json_text(text: str) -> str:
+    """Escapes like `escape_invisible`, in such a way that JSON keeps its value."""
+    return escape_invisible(text, keep="\n", escape=lambda character: json.dumps(character)[1:-1])
 
 
-def shows(text: str, position: int) -> bool:
+def is_visible_at(text: str, position: int) -> bool:
     """Returns whether a reader sees the character at this position, or its effect on the one before it."""
     character = text[position]
     if MODIFIERS.match(character):
@@ -62,15 +62,15 @@ def has_controls(text: str) -> bool:
     return _CONTROLS.search(text) is not None
 
 
-def shell_word(value: object) -> str:
+def quote_for_shell(value: object) -> str:
     """Quotes a key or a path for a command that a person will paste.
 
     Source: POSIX.1-2024, "Dollar-Single-Quotes", which carry the characters that cannot be shown.
     """
     text = str(value)
-    if visible(text) == text:
+    if escape_invisible(text) == text:
         return shlex.quote(text)
-    return "$'" + visible(text.replace("\\", "\\\\").replace("'", "\\'"), escape=_escape_octal) + "'"
+    return "$'" + escape_invisible(text.replace("\\", "\\\\").replace("'", "\\'"), escape=_escape_octal) + "'"
 
 
 def _escape_octal(character: str) -> str:

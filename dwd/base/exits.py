@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import IntEnum
 
 from dwd.base import errors
-from dwd.base.escaping import visible_lines
+from dwd.base.escaping import escape_lines
 
 
 class Exit(IntEnum):
@@ -51,4 +51,4 @@ def report(error: errors.DwError) -> str:
     lines = [f"error: {first.removesuffix(':') if colon else first} ({error.code}){colon}", *more]
     if error.hint:
         lines.append(f"  next: {error.hint}")
-    return visible_lines("".join(f"{line}\n" for line in lines))
+    return escape_lines("".join(f"{line}\n" for line in lines))

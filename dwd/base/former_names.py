@@ -28,9 +28,9 @@ def require_in_window(version: int, what: str, *, series: str = "") -> None:
 
 def visible(text: str, keep: str = "\n") -> str:
     """Escapes control characters, by default except for line feeds."""
-    return escaping.visible(text, keep)
+    return escaping.escape_invisible(text, keep)
 
 
 def printable(cell: str) -> str:
     """Returns a table cell as one line without control characters."""
-    return cell if cell.isprintable() else escaping.visible(" ".join(cell.split()))
+    return cell if cell.isprintable() else escaping.escape_invisible(" ".join(cell.split()))

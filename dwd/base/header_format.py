@@ -35,12 +35,12 @@ def join_headers(parts: HeaderParts) -> bytes:
     return form + _encode_json(array)
 
 
-def trace_of_tag(key: str, value: str) -> bytes:
+def tag_search_bytes(key: str, value: str) -> bytes:
     """Returns a substring of the encoded headers of every object with this tag. False positives are possible."""
     return _encode_json({key: value})[1:-1]
 
 
-def trace_of_origin(version: str) -> bytes:
+def origin_search_bytes(version: str) -> bytes:
     """Returns the bytes that precede the timestamp in an imported version's headers. User text cannot contain them."""
     return _encode_json({"origin": [version, 0]})[1:-3]
 

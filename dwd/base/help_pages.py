@@ -55,14 +55,16 @@ def page_of(name: str, command: Any) -> Page:
     arguments = [param for param in visible if param.param_type_name == "argument"]
     options = [param for param in visible if param.param_type_name == "option"]
     required = [_format_option(param) for param in options if param.required]
-    usage = [name, *map(_format_argument, arguments), *required, "[OPTIONS]"] if is_verb(command) else [name, "COMMAND"]
+    usage = (
+        [name, *map(_format_argument, arguments), *required, "[OPTIONS]"] if is_runnable(command) else [name, "COMMAND"]
+    )
     epilog = command.epilog or ""
     return Page(
         name=name,
         summary=summary(command),
         usage=" ".join(usage),
         paragraphs=tuple(" ".join(part.split()) for part in (command.help or "").split("\n\n") if part),
-        commands=tuple((word, summary(subcommand)) for word, subcommand in below(command).items()),
+        commands=tuple((word, summary(subcommand)) for word, subcommand in list_subcommands(command).items()),
         groups=command.context_settings.get("obj", {}),
         arguments=tuple((_format_argument(param).strip("[]"), _format_help(param)) for param in arguments),
         options=tuple((_format_option(param), _format_help(param)) for param in options if param.opts[0] not in COMMON),
@@ -72,12 +74,12 @@ def page_of(name: str, command: Any) -> Page:
     )
 
 
-def below(command: Any) -> dict[str, Any]:
+def list_subcommands(command: Any) -> dict[str, Any]:
     """Returns the visible subcommands by name."""
     return {name: inner for name, inner in getattr(command, "commands", {}).items() if not inner.hidden}
 
 
-def is_verb(command: Any) -> bool:
+def is_runnable(command: Any) -> bool:
     """Returns whether the command can run without a subcommand."""
     return not hasattr(command, "commands") or bool(command.invoke_without_command)
 

@@ -64,7 +64,7 @@ def restore_point(text: str, now_unix_ms: int) -> str:
     return format_instant(parse_time(text, now_unix_ms, code="restore.arguments"))
 
 
-def interpretation(option: str, text: str, instant: str) -> str:
+def explain_parsed_time(option: str, text: str, instant: str) -> str:
     """Returns a notice that `text` was interpreted as `instant`, or "" if `text` is unambiguous."""
     if text.lower() in {"", LATEST} or _has_zone(text):
         return ""

@@ -2,8 +2,8 @@
 
 A job keeps its arguments as texts, and any node may have to run it, also after a rollback.
 
-Hazard: a node checks rights and frameworks by a job's booleans. So `normalized` must come before those checks, and only
-`with_plain_values` may come after them.
+Hazard: a node checks rights and frameworks by a job's booleans. So `normalize_arguments` must come before those checks, and only
+`normalize_values` may come after them.
 """
 
 from __future__ import annotations
@@ -11,15 +11,15 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from functools import partial
 
-from dwd.base.choices import spelled_as
+from dwd.base.choices import match_spelling
 from dwd.base.instants import restore_point
-from dwd.base.quantities import in_unit, plain_duration, plain_rate
+from dwd.base.quantities import convert_to_unit, normalize_duration, normalize_rate
 
 Rewrite = Callable[[str], str]
 
 
 def _make_word_normalizer(*words: str) -> Rewrite:
-    return partial(spelled_as, words=words)
+    return partial(match_spelling, words=words)
 
 
 def _normalize_choice(text: str) -> str:
@@ -29,7 +29,7 @@ def _normalize_choice(text: str) -> str:
 _YES, _TRUE, _SECONDS = (
     _make_word_normalizer("yes", "no"),
     _make_word_normalizer("true", "false"),
-    partial(in_unit, unit="seconds"),
+    partial(convert_to_unit, unit="seconds"),
 )
 _UPGRADE: Mapping[str, Rewrite] = {
     "method": _normalize_choice,
@@ -37,15 +37,15 @@ _UPGRADE: Mapping[str, Rewrite] = {
     **dict.fromkeys(("soak", "auto_finalize", "leave"), _SECONDS),
 }
 _VALUES: Mapping[str, Mapping[str, Rewrite]] = {
-    "authority.rotate": {"operators_minutes": partial(in_unit, unit="minutes")},
-    "backup.verify": {"timeout": plain_duration},
-    "bucket.copy": {"rate": plain_rate},
-    "bucket.import": {"rate": plain_rate},
-    "bucket.mirror": {"rate": plain_rate, "every": _SECONDS},
+    "authority.rotate": {"operators_minutes": partial(convert_to_unit, unit="minutes")},
+    "backup.verify": {"timeout": normalize_duration},
+    "bucket.copy": {"rate": normalize_rate},
+    "bucket.import": {"rate": normalize_rate},
+    "bucket.mirror": {"rate": normalize_rate, "every": _SECONDS},
     "class.dispose": {"class": _normalize_choice},
-    "drill.run": dict.fromkeys(("rto", "rpo", "timeout"), plain_duration),
-    "failover.node": {"drain": plain_duration},
-    "failover.zone": {"drain": plain_duration},
+    "drill.run": dict.fromkeys(("rto", "rpo", "timeout"), normalize_duration),
+    "failover.node": {"drain": normalize_duration},
+    "failover.zone": {"drain": normalize_duration},
     "upgrade.regions": {**_UPGRADE, "hold": _SECONDS},
     "upgrade.roll": _UPGRADE,
     "upgrade.rollback": _UPGRADE,
@@ -77,17 +77,17 @@ _WORDS: Mapping[str, Mapping[str, Rewrite]] = {
 }
 
 
-def normalized(kind: str, arguments: Mapping[str, str], now_unix_ms: int) -> dict[str, str]:
-    """Applies `with_plain_values` and then `with_plain_words`. Raises InvalidArgument."""
-    return with_plain_words(kind, with_plain_values(kind, arguments, now_unix_ms))
+def normalize_arguments(kind: str, arguments: Mapping[str, str], now_unix_ms: int) -> dict[str, str]:
+    """Applies `normalize_values` and then `normalize_choices`. Raises InvalidArgument."""
+    return normalize_choices(kind, normalize_values(kind, arguments, now_unix_ms))
 
 
-def with_plain_words(kind: str, arguments: Mapping[str, str]) -> dict[str, str]:
+def normalize_choices(kind: str, arguments: Mapping[str, str]) -> dict[str, str]:
     """Rewrites the booleans and choices that jobs read in one spelling only."""
     return _apply_rewrites(arguments, _WORDS.get(kind, {}))
 
 
-def with_plain_values(kind: str, arguments: Mapping[str, str], now_unix_ms: int) -> dict[str, str]:
+def normalize_values(kind: str, arguments: Mapping[str, str], now_unix_ms: int) -> dict[str, str]:
     """Rewrites rates, durations and instants, and the choices that jobs read in any case. Raises InvalidArgument."""
     rewrites = dict(_VALUES.get(kind, {}))
     if kind in {"backup.restore", "drill.run"}:

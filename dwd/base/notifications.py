@@ -77,7 +77,7 @@ class Rule:
     prefix: str = ""
     suffix: str = ""
 
-    def wants(self, event: Event, key: str) -> bool:
+    def matches(self, event: Event, key: str) -> bool:
         named = not _NAMES[event].isdisjoint(self.events)
         return named and key.startswith(self.prefix) and key.endswith(self.suffix)
 

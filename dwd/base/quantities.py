@@ -1,6 +1,6 @@
 """Parses sizes, rates and durations, wherever a person types them. docs/values.md gives the grammar.
 
-Hazard: dwd 1.1 reads fewer spellings. Store or send the number, or what `plain_rate` and `plain_duration` return.
+Hazard: dwd 1.1 reads fewer spellings. Store or send the number, or what `normalize_rate` and `normalize_duration` return.
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ def exact_seconds(text: str) -> Fraction:
     return seconds
 
 
-def in_unit(text: str, unit: str) -> str:
+def convert_to_unit(text: str, unit: str) -> str:
     """Converts a value to a bare number in `unit`: "2h" in "minutes" is "120", and "5%" in "percent" is "5".
 
     A bare number, and a value of another unit, stay as they are. Raises InvalidArgument.
@@ -106,13 +106,13 @@ def in_unit(text: str, unit: str) -> str:
     return str(number if number.denominator == 1 else float(number))
 
 
-def plain_rate(text: str) -> str:
+def normalize_rate(text: str) -> str:
     """Rewrites a rate, if necessary, so that every release can parse it. Raises InvalidArgument."""
     count = parse_rate(text)
     return text if re.fullmatch(r"\d+(\.\d+)? *(([kmgt]i?)?b)?", text, re.IGNORECASE) else str(count)
 
 
-def plain_duration(text: str) -> str:
+def normalize_duration(text: str) -> str:
     """Rewrites a duration, if necessary, so that every release can parse it. Raises InvalidArgument."""
     return text if re.fullmatch(r"\d{1,9}[smhd]", text) else format_seconds(parse_duration(text))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dwd.base.units import counted
 
 
-def single_copies(buckets: int, nodes: int, blocks: int = 0) -> str:
+def describe_single_copies(buckets: int, nodes: int, blocks: int = 0) -> str:
     """Returns a clause that says which data is stored only once, or "" if there is no such data."""
     if buckets:
         return f"there is only one copy of the data in {counted(buckets, 'bucket')}"

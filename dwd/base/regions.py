@@ -96,17 +96,17 @@ class FederationConfig:
     """The revision that last changed who is trusted (`dwd.regions.membership.core.data_regions`)."""
     pacts: tuple[Pact, ...] = ()
 
-    def pact_of(self, bucket: str, identity: int) -> Pact | None:
+    def find_strong_config(self, bucket: str, identity: int) -> Pact | None:
         """Returns the bucket's strong-consistency configuration, if that mode is on or is being turned on or off."""
         return next((pact for pact in self.pacts if pact.identity == identity and pact.bucket == bucket), None)
 
-    def strong_only_in(self, region: Region, *, but_not: Region) -> list[str]:
+    def strong_buckets_only_in(self, region: Region, *, but_not: Region) -> list[str]:
         """Returns the strongly consistent buckets that `region` serves and `but_not` does not."""
         return [
             pact.bucket for pact in self.pacts if region.number in pact.holders and but_not.number not in pact.holders
         ]
 
-    def stand_ins(self, region: Region) -> list[Region]:
+    def rank_failover_targets(self, region: Region) -> list[Region]:
         """Returns the failover targets for `region`, best first."""
         targets = [target for target in self.regions if target.takes_writes and target.number != region.number]
         return sorted(
@@ -115,7 +115,7 @@ class FederationConfig:
                 target.seeding,
                 target.number != region.successor,
                 target.state,
-                len(self.strong_only_in(region, but_not=target)),
+                len(self.strong_buckets_only_in(region, but_not=target)),
                 bool(target.successor),
                 -target.priority,
             ),
@@ -125,11 +125,11 @@ class FederationConfig:
         """Returns the regions that were not removed."""
         return tuple(region for region in self.regions if region.state is not RegionState.REMOVED)
 
-    def named(self, name: str) -> Region:
+    def region_by_name(self, name: str) -> Region:
         """Returns the member of that name. Raises NotFound geo.no_such_region."""
         return _require_region((region for region in self.members() if region.name == name), name[:64])
 
-    def numbered(self, number: int) -> Region:
+    def region_by_number(self, number: int) -> Region:
         """Returns the region of that number, even a removed one. Raises NotFound geo.no_such_region."""
         return _require_region((region for region in self.regions if region.number == number), number)
 
@@ -149,7 +149,7 @@ class Federation:
         """Returns the other members that store objects."""
         return tuple(region for region in self.others() if not region.witness)
 
-    def uncounted_fence(self) -> Failover | None:
+    def find_unassessed_failover(self) -> Failover | None:
         """Returns the failover that fenced this region, if its unreplicated changes have not been counted yet."""
         if self.own.state is not RegionState.FENCED:
             return None
@@ -171,7 +171,9 @@ class Federation:
         if self.own.takes_writes:
             return ""
         state = "a witness" if self.own.witness else self.own.state.name.lower()
-        instead = "".join(f"; write to region {region.name}" for region in self.charter.stand_ins(self.own)[:1])
+        instead = "".join(
+            f"; write to region {region.name}" for region in self.charter.rank_failover_targets(self.own)[:1]
+        )
         return f"region {self.own.name} is {state} and does not accept writes{instead}"
 
 

@@ -42,7 +42,7 @@ class Release:
         return cls(*map(int, match.groups()))
 
 
-def releases_among(names: Iterable[str]) -> tuple[Release, ...]:
+def parse_releases(names: Iterable[str]) -> tuple[Release, ...]:
     """Returns the names that are releases, the oldest first."""
     return tuple(sorted(Release.parse(name) for name in names if _RELEASE.fullmatch(name)))
 

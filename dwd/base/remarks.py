@@ -23,7 +23,7 @@ _LABELED_SECRET = re.compile(
 )
 
 
-def kept_remark(
+def sanitize_remark(
     text: str, code: str, what: str = "a reason", *, most: int = CHARACTERS_MAX, required: bool = False
 ) -> str:
     """Validates a remark and returns it redacted for storage. Raises InvalidArgument with `code`."""

@@ -117,14 +117,14 @@ class Replication:
             sorted({(rule.prefix, rule.tags) for rule in self.rules if rule.region == region.name and rule.enabled})
         )
 
-    def seeding(self, region: Region, identity: int) -> str:
+    def seeding_name(self, region: Region, identity: int) -> str:
         """Returns the name of the initial copy that brings the bucket to the region, or "" if none is needed."""
         joined = region.joined_unix_ms if stamp_ms(Stamp(identity)) < region.joined_unix_ms else 0
         if not (joined or self.added) or not identity or not self.holds_all(region):
             return ""
         return str(dict(self.added).get(region.name, joined) or "")
 
-    def lenders(self, federation: Federation, *, seeding: bool) -> tuple[Region, ...]:
+    def source_regions(self, federation: Federation, *, seeding: bool) -> tuple[Region, ...]:
         """Returns the regions from which this one fetches missing objects."""
         return tuple(
             region
@@ -133,7 +133,7 @@ class Replication:
             and (self.holds_all(region) or (seeding and region.name in self.sources))
         )
 
-    def succeeding(self, before: Replication, federation: Federation, now_unix_ms: int) -> Replication:
+    def as_successor_of(self, before: Replication, federation: Federation, now_unix_ms: int) -> Replication:
         """Returns these settings as the successor of `before`, recording the regions to seed and their sources."""
         members = federation.charter.members()
         added = {
@@ -150,7 +150,7 @@ class Replication:
         """Returns whether the region was added long enough before the last placement change to seed other regions."""
         return dict(self.added).get(region.name, region.joined_unix_ms) + RECENT_MS < self.moved_unix_ms
 
-    def knows_all(self, region: Region) -> bool:
+    def is_settled_replica(self, region: Region) -> bool:
         """Returns whether the region has been a full replica long enough that an old version it lacks is suspect."""
         return self.holds_all(region) and (region.name not in dict(self.added) or self.is_established(region))
 

@@ -11,7 +11,7 @@ SHORT_CHARS_MIN = 4
 LISTED_MAX = 8
 
 
-def chosen_id(wanted: str, known: Mapping[str, str], *, what: str, see: str) -> str:
+def resolve_id_prefix(wanted: str, known: Mapping[str, str], *, what: str, see: str) -> str:
     """Returns the ID in `known` that equals or starts with `wanted`.
 
     `known` maps IDs to display names, and `see` is the command that lists them. Raises NotFound, or InvalidArgument if

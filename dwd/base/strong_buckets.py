@@ -50,7 +50,7 @@ class Pact:
         return len(self.voters) // 2 + 1
 
 
-def changing(bucket: str) -> Unavailable:
+def strong_changing_error(bucket: str) -> Unavailable:
     """Returns the error for a request to a bucket that is becoming strong, or ceasing to be."""
     return Unavailable(
         "geo.strong_changing",
@@ -59,7 +59,7 @@ def changing(bucket: str) -> Unavailable:
     )
 
 
-def not_offered(bucket: str, what: str) -> InvalidArgument:
+def strong_unsupported_error(bucket: str, what: str) -> InvalidArgument:
     """Returns the error for what a strong bucket cannot do."""
     return InvalidArgument(
         "geo.level_not_offered",

@@ -37,7 +37,7 @@ def styled(text: str, style: str) -> str:
     return f"\x1b[{';'.join(_CODES[word] for word in style.split())}m{text}\x1b[0m"
 
 
-def columns_of(text: str) -> int:
+def display_width(text: str) -> int:
     """Returns how many columns the text takes. A Chinese character takes two."""
     if text.isascii():
         return len(text)
@@ -46,9 +46,9 @@ def columns_of(text: str) -> int:
     return cell_len(text)
 
 
-def folded(text: str, width: int) -> list[str]:
+def wrap_to_width(text: str, width: int) -> list[str]:
     """Wraps text to `width` columns. A word is broken only if it is wider than a line."""
-    if columns_of(text) <= width:
+    if display_width(text) <= width:
         return [text]
     if text.isascii():
         return wrap(text, width, break_on_hyphens=False)

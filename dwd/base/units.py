@@ -106,6 +106,6 @@ def first_few(names: Iterable[object], most: int = 6) -> str:
     return ", ".join(labels[:most]) + (f" and {more:,} more" if more > 0 else "")
 
 
-def natural(name: str) -> str:
+def natural_sort_key(name: str) -> str:
     """Returns a natural sort key, which puts n2 before n10."""
     return re.sub("[0-9]+", lambda number: number[0].zfill(20), name)

@@ -20,14 +20,14 @@ def upload_id(random_digits: str, federation: Federation | None) -> str:
     return random_digits if federation is None else f"{random_digits[:22]}{MARK}{federation.own.number:02x}"
 
 
-def other_home(upload: str, federation: Federation | None) -> Region | None:
+def find_upload_region(upload: str, federation: Federation | None) -> Region | None:
     """Returns the peer region where the upload began, if that region accepts writes or soon will again."""
     if federation is None or (marked := _MARKED.fullmatch(upload)) is None:
         return None
     home = next((peer for peer in federation.peers() if peer.number == int(marked[1], 16)), None)
-    return home if home and keeps_uploads(home, federation) else None
+    return home if home and can_continue_uploads(home, federation) else None
 
 
-def keeps_uploads(region: Region, federation: Federation) -> bool:
+def can_continue_uploads(region: Region, federation: Federation) -> bool:
     """Returns whether uploads that began in the region can continue there."""
     return region.takes_writes or Federation(own=region, charter=federation.charter).is_switching()

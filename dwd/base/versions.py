@@ -35,12 +35,12 @@ DRAFTED = DISPLACED | 1 << 61
 """IDs from this value up belong to drafts: writes to a strongly consistent bucket that await the regions' vote."""
 
 
-def displaced_name(dot: int) -> int:
+def conflict_version_id(dot: int) -> int:
     """Returns the version ID of a write's conflict record. `dot` is the write's timestamp and region number."""
     return DISPLACED | dot
 
 
-def is_displaced(name: int) -> bool:
+def is_hidden_version(name: int) -> bool:
     """Returns whether the version ID belongs to a conflict record or a draft, which clients cannot see."""
     return name >= DISPLACED
 
@@ -50,7 +50,7 @@ def draft_name(dot: int) -> int:
     return DRAFTED | dot
 
 
-def draft_dot(name: int) -> Stamp:
+def draft_stamp(name: int) -> Stamp:
     """Extracts the write's timestamp and region number from a draft's version ID."""
     return Stamp(name - DRAFTED)
 

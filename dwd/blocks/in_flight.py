@@ -15,7 +15,7 @@ A = TypeVar("A")
 
 
 class InFlight(Generic[Q, A]):
-    """A set of concurrent requests. Each stays in `requests` until `ended` returns it or it is dropped."""
+    """A set of concurrent requests. Each stays in `requests` until `pop_finished` returns it or it is dropped."""
 
     __slots__ = ("_clock", "_ended", "_failed", "_for_all", "_tasks", "_waiter", "requests")
 
@@ -56,7 +56,7 @@ class InFlight(Generic[Q, A]):
                 timer.cancel()
         self._failed = False
 
-    def ended(self) -> tuple[Q, asyncio.Future[A], float] | None:
+    def pop_finished(self) -> tuple[Q, asyncio.Future[A], float] | None:
         """Removes and returns the earliest finished request, with its future and monotonic completion time."""
         answer = next(iter(self._ended), None)
         return None if answer is None else (self.requests.pop(answer), answer, self._ended.pop(answer))

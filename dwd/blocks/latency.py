@@ -119,49 +119,49 @@ class Latencies:
         """The medians of the devices' smoothed latency and p95."""
         self._medians_at = float("-inf")
 
-    def began(self, device: DeviceId) -> float:
+    def record_start(self, device: DeviceId) -> float:
         """Records the start of a request and returns its start time.
 
-        The caller must end it with exactly one call to `answered`, `failed`, `gave_up` or `overtaken`.
+        The caller must end it with exactly one call to `record_response`, `record_failure`, `record_abandoned` or `record_hedge_loss`.
         """
         record, now = self._get_record(device), self._clock.monotonic()
         record.inflight += 1
-        record.breaker.began(now)
+        record.breaker.record_start(now)
         return now
 
-    def answered(self, device: DeviceId, began: float, *, write: bool, at: float | None = None) -> None:
+    def record_response(self, device: DeviceId, began: float, *, write: bool, at: float | None = None) -> None:
         """Records a response that arrived at the monotonic time `at`, which defaults to now."""
         record = self._get_record(device)
         record.inflight -= 1
-        record.breaker.succeeded()
+        record.breaker.record_success()
         latency = (self._clock.monotonic() if at is None else at) - began
         if write:
             record.writes.add(latency)
         else:
             self._record_read_latency(record, latency)
 
-    def failed(self, device: DeviceId) -> None:
+    def record_failure(self, device: DeviceId) -> None:
         record = self._get_record(device)
         record.inflight -= 1
-        if record.breaker.failed(self._clock.monotonic()):
+        if record.breaker.record_failure(self._clock.monotonic()):
             record.opened_unix_ms = self._clock.unix_ms()
             _OPENED.add(1)
 
-    def gave_up(self, device: DeviceId) -> None:
+    def record_abandoned(self, device: DeviceId) -> None:
         """Ends a request that the caller abandoned, without recording a latency."""
         record = self._get_record(device)
         record.inflight -= 1
-        record.breaker.abandoned(self._clock.monotonic())
+        record.breaker.record_abandoned(self._clock.monotonic())
 
-    def overtaken(self, device: DeviceId, began: float) -> None:
+    def record_hedge_loss(self, device: DeviceId, began: float) -> None:
         """Ends a read that lost to its hedge. The elapsed time is a lower bound on its latency."""
         record, now = self._get_record(device), self._clock.monotonic()
         record.inflight -= 1
-        record.breaker.abandoned(now)
+        record.breaker.record_abandoned(now)
         if now - began > max(record.seconds, READ_HEDGE_SECONDS_MIN):
             self._record_read_latency(record, now - began)
 
-    def usable(self, device: DeviceId, *, came_back_ms: int = 0) -> bool:
+    def is_usable(self, device: DeviceId, *, came_back_ms: int = 0) -> bool:
         """Returns False while the device's circuit breaker is open.
 
         The breaker resets if `came_back_ms` (Unix ms) shows that the device came back after the breaker opened.
@@ -170,17 +170,17 @@ class Latencies:
         if record is None or record.breaker.state is BreakerState.CLOSED:
             return True
         if came_back_ms > record.opened_unix_ms:
-            record.breaker.succeeded()
+            record.breaker.record_success()
         return record.breaker.allows(self._clock.monotonic())
 
-    def sluggish(self, device: DeviceId) -> bool:
+    def is_slow(self, device: DeviceId) -> bool:
         """Returns whether the device is several times slower than the median device."""
         record = self._records.get(device)
         if record is None or record.seconds < SLUGGISH_SECONDS_MIN:
             return False
         return record.seconds > SLUGGISH_FACTOR * self._refresh_medians()[0]
 
-    def probe(self, device: DeviceId) -> bool:
+    def claim_probe(self, device: DeviceId) -> bool:
         """Returns True once each time a slow device is due for a probe."""
         record, now = self._get_record(device), self._clock.monotonic()
         if now < record.probe_due:
@@ -192,7 +192,7 @@ class Latencies:
         record = self._records.get(device)
         return 0 if record is None else record.inflight
 
-    def load(self, device: DeviceId, weight: float) -> Load:
+    def get_load(self, device: DeviceId, weight: float) -> Load:
         record = self._records.get(device)
         if record is None:
             return Load(weight=weight)
@@ -202,7 +202,7 @@ class Latencies:
         record = self._records.get(device) or _Record()
         return LatencyStatus(
             breaker=record.breaker.state,
-            sluggish=self.sluggish(device),
+            sluggish=self.is_slow(device),
             inflight=record.inflight,
             read_seconds=record.seconds,
         )
@@ -222,7 +222,7 @@ class Latencies:
             delay = min(delay, READ_HEDGE_OTHERS * median_p95)
         return min(READ_HEDGE_SECONDS_MAX, max(READ_HEDGE_SECONDS_MIN, delay))
 
-    def show(self) -> Callable[[], None]:
+    def register_gauges(self) -> Callable[[], None]:
         """Registers the gauges, and returns a function that unregisters them."""
         callbacks = (_BREAKERS.watch(self._report_breakers), _SLUGGISH.watch(self._report_slow_devices))
 
@@ -254,7 +254,7 @@ class Latencies:
 
     def _report_slow_devices(self) -> Iterator[tuple[float, dict[str, str | int]]]:
         for device in list(self._records):
-            yield float(self.sluggish(device)), {"device": hex_id(device)}
+            yield float(self.is_slow(device)), {"device": hex_id(device)}
 
     def _get_record(self, device: DeviceId) -> _Record:
         record = self._records.get(device)
@@ -269,5 +269,5 @@ class UnhedgedLatencies(Latencies):
     def read_hedge_seconds(self, device: DeviceId) -> float:  # noqa: ARG002
         return math.inf
 
-    def sluggish(self, device: DeviceId) -> bool:  # noqa: ARG002
+    def is_slow(self, device: DeviceId) -> bool:  # noqa: ARG002
         return False

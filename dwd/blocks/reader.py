@@ -52,7 +52,7 @@ def locations(topology: Topology, block: StoredBlock) -> dict[int, DeviceId]:
     layout = topology.layout_of(block.layout_epoch)
     if layout is None:
         raise Unavailable("blocks.layout_unknown", f"this node does not have layout {block.layout_epoch}")
-    where = dict(enumerate(layout.places(block.block, parse_scheme(block.profile).fragments)))
+    where = dict(enumerate(layout.assigned_devices(block.block, parse_scheme(block.profile).fragments)))
     for handoff in block.handoffs:
         where[handoff.index] = handoff.device
     for index in block.missing:
@@ -60,7 +60,7 @@ def locations(topology: Topology, block: StoredBlock) -> dict[int, DeviceId]:
     return where
 
 
-def mismatch(head: FragmentHead, block: StoredBlock) -> bool:
+def contradicts_row(head: FragmentHead, block: StoredBlock) -> bool:
     """Returns whether a fragment's header contradicts the row: it is stale, swapped, or from another block."""
     return (
         head.key.block != block.block
@@ -120,59 +120,59 @@ class BlockReader:
             await asyncio.sleep(LAYOUT_LOOK_SECONDS)
             is_known = self.topology.layout_of(block.layout_epoch) is not None
 
-    def order(self, where: Mapping[int, DeviceId]) -> list[int]:
+    def rank_sources(self, where: Mapping[int, DeviceId]) -> list[int]:
         """Returns fragment indexes, best source first: responsive, not slow, near, then by the strategy."""
         devices, local = self.topology.devices(), self.topology.local_node
         indexes = list(where)
         loads = []
         for index in indexes:
             view = devices.get(where[index])
-            loads.append(self.latencies.load(where[index], float(max(1, view.weight)) if view is not None else 1.0))
+            loads.append(self.latencies.get_load(where[index], float(max(1, view.weight)) if view is not None else 1.0))
         rank = {indexes[choice]: position for position, choice in enumerate(self._balancer.order(loads))}
 
         def cost(index: int) -> tuple[bool, bool, bool, int]:
             device = where[index]
             view = devices.get(device)
             return (
-                not self.answers(device),
-                self.latencies.sluggish(device),
+                not self.is_responsive(device),
+                self.latencies.is_slow(device),
                 view is None or view.node != local,
                 rank[index],
             )
 
         return sorted(where, key=cost)
 
-    def answers(self, device: DeviceId) -> bool:
+    def is_responsive(self, device: DeviceId) -> bool:
         """Returns whether the device is up and its circuit breaker allows a request."""
         view = self.topology.devices().get(device)
         return (
             view is not None
             and view.health is DeviceHealth.UP
-            and self.latencies.usable(device, came_back_ms=view.changed_ms)
+            and self.latencies.is_usable(device, came_back_ms=view.changed_ms)
         )
 
     def probe_if_due(self, device: DeviceId, key: FragmentKey) -> None:
         """Probes a slow device in the background, to measure its latency and detect its recovery."""
-        if self.answers(device) and self.latencies.probe(device):
+        if self.is_responsive(device) and self.latencies.claim_probe(device):
             _ = self.tasks.spawn(self._probe(device, key), name="probe")
 
     async def _probe(self, device: DeviceId, key: FragmentKey) -> None:
         """Requests one byte."""
-        began = self.latencies.began(device)
+        began = self.latencies.record_start(device)
         deadline = self.clock.monotonic() + PROBE_DEADLINE_SECONDS
         try:
             await self.fragments.get(device, key, offset=0, length=1, deadline=deadline, purpose=self.purpose)
         except (NotFound, Corrupt):
-            self.latencies.answered(device, began, write=False)
+            self.latencies.record_response(device, began, write=False)
         except Busy:
-            self.latencies.gave_up(device)
+            self.latencies.record_abandoned(device)
         except DwError:
-            self.latencies.failed(device)
+            self.latencies.record_failure(device)
         except BaseException:
-            self.latencies.gave_up(device)
+            self.latencies.record_abandoned(device)
             raise
         else:
-            self.latencies.answered(device, began, write=False)
+            self.latencies.record_response(device, began, write=False)
 
 
 @dataclass(slots=True)
@@ -224,11 +224,11 @@ class _BlockRead:
                 await self._step(deadline)
                 views = self._assemble_direct() or self._decode_pieces()
             for request in self._active.requests.values():
-                latencies.overtaken(request.device, request.began)
+                latencies.record_hedge_loss(request.device, request.began)
                 self.reader.probe_if_due(request.device, FragmentKey(self.block.block, request.index))
         except BaseException:
             for request in self._active.requests.values():
-                latencies.gave_up(request.device)
+                latencies.record_abandoned(request.device)
             raise
         finally:
             for answer in self._active.requests:
@@ -239,7 +239,7 @@ class _BlockRead:
         wanted = [(p, self._where.get(p.index)) for p in self.pieces]
         sluggish = self._find_slow_devices()
         direct = self.profile.kind is Kind.REED_SOLOMON
-        if direct and all(d is not None and d not in sluggish and self.reader.answers(d) for _, d in wanted):
+        if direct and all(d is not None and d not in sluggish and self.reader.is_responsive(d) for _, d in wanted):
             for piece, _ in wanted:
                 padded = self._hull[1] - piece.end < self.profile.data  # the last fragment: take its few zeros too
                 self._ask(piece.index, piece.start, self._hull[1] if padded else piece.end, deadline)
@@ -251,7 +251,7 @@ class _BlockRead:
         """Returns the block's slow devices, and probes those that are due."""
         reader, slow = self.reader, set()
         for index, device in self._where.items():
-            if reader.latencies.sluggish(device):
+            if reader.latencies.is_slow(device):
                 slow.add(device)
                 reader.probe_if_due(device, FragmentKey(self.block.block, index))
         return slow
@@ -267,7 +267,7 @@ class _BlockRead:
         hedge_at = min((r.slow_at for r in pending if r.slow_at > self._hedged_at), default=deadline)
         await self._active.wait(max(0.0, min(deadline, hedge_at) - now), for_all=not self._spare)
         failed = False
-        while ended := self._active.ended():
+        while ended := self._active.pop_finished():
             failed |= not self._record_response(*ended)
         if not (failed or self._spare or self._active.requests):
             return
@@ -282,25 +282,25 @@ class _BlockRead:
         """Records a response, and returns whether it is usable."""
         error = None if answer.cancelled() else answer.exception()
         if answer.cancelled():
-            self.reader.latencies.gave_up(request.device)
+            self.reader.latencies.record_abandoned(request.device)
             return False
         if error is None and _matches_request(answer.result(), request, self.block):
-            self.reader.latencies.answered(request.device, request.began, write=False, at=at)
+            self.reader.latencies.record_response(request.device, request.began, write=False, at=at)
             previous = self._got.get(request.index)
             if previous is None or request.end - request.start > previous[1] - previous[0]:
                 self._got[request.index] = (request.start, request.end, answer.result().content)
             return True
         if error is not None and not isinstance(error, DwError):
-            self.reader.latencies.gave_up(request.device)
+            self.reader.latencies.record_abandoned(request.device)
             raise error
         if isinstance(error, (NotFound, Corrupt)) or error is None:
-            self.reader.latencies.answered(request.device, request.began, write=False, at=at)
+            self.reader.latencies.record_response(request.device, request.began, write=False, at=at)
             cause = "missing" if isinstance(error, NotFound) else "corrupt" if error is not None else "stale"
             self.reader.reports.add(self.block, self.owner, request.index, cause)
         elif isinstance(error, Busy):
-            self.reader.latencies.gave_up(request.device)
+            self.reader.latencies.record_abandoned(request.device)
         else:
-            self.reader.latencies.failed(request.device)
+            self.reader.latencies.record_failure(request.device)
         self._errors.append(error or Corrupt("blocks.fragment_stale", "a fragment does not belong to this block"))
         return False
 
@@ -310,7 +310,7 @@ class _BlockRead:
         full = sum(start <= lo and end >= hi for start, end, _ in self._got.values())
         coming = sum(r.start <= lo and r.end >= hi for r in self._active.requests.values())
         needed = self.profile.data + slow - full - coming
-        for index in self.reader.order(self._where):
+        for index in self.reader.rank_sources(self._where):
             if needed <= 0:
                 break
             covered = index in self._got and self._got[index][0] <= lo and self._got[index][1] >= hi
@@ -326,7 +326,7 @@ class _BlockRead:
         device = self._where[index]
         self._tried.add(index)
         reader = self.reader
-        began = reader.latencies.began(device)
+        began = reader.latencies.record_start(device)
         key = FragmentKey(self.block.block, index)
         self._active.begin(
             _Request(index, start, end, device, began, began + reader.latencies.read_hedge_seconds(device)),
@@ -376,7 +376,7 @@ class _BlockRead:
 
 def _matches_request(fetched: Fetched, request: _Request, block: StoredBlock) -> bool:
     """Returns whether a response matches the block and the fragment, and is complete."""
-    if mismatch(fetched.head, block) or fetched.head.key.index != request.index:
+    if contradicts_row(fetched.head, block) or fetched.head.key.index != request.index:
         return False
     return len(fetched.content) == request.end - request.start
 

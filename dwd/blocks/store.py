@@ -29,13 +29,13 @@ from dwd.blocks.placement.core.choice import (
     TIER_DEFAULT,
     Choice,
     choose,
-    in_place_of,
-    shortfall,
-    stand_ins,
+    choose_fallback,
+    describe_shortfall,
+    list_equivalent_profiles,
+    list_weaker_profiles,
     validate,
-    weaker,
 )
-from dwd.blocks.placement.core.domains import Domains, keeps
+from dwd.blocks.placement.core.domains import Domains, meets_goal
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import Kind, Profile, parse_scheme, scheme_for
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
@@ -85,7 +85,7 @@ class ErasureBlockStore:
         self.leftovers = Leftovers()
         self.latencies = Latencies(clock)
         self.background = ByteBudget(clock, BACKGROUND_BYTES_MAX, name="blocks being repaired or re-encoded")
-        self._unregister_metrics = self.latencies.show()
+        self._unregister_metrics = self.latencies.register_gauges()
         self._topology, self._clock, self._rng, self._fragments = topology, clock, rng, fragments
         self._options, self._tiers = options or StoreOptions(), depots
         self._tasks = Tasks("blocks.store", _log_task_failure)
@@ -112,7 +112,7 @@ class ErasureBlockStore:
         """Implements `BlockStore.write`. Also raises InvalidArgument for an unknown profile or invalid size."""
         began = self._clock.monotonic()
         layout = self._topology.layout()
-        wanted = self.scheme(self.choice(policy).profile, len(data))
+        wanted = self.choose_scheme(self.resolve_policy(policy).profile, len(data))
         try:
             with tracing.span("blocks.write", scheme=wanted.scheme, bytes=len(data)):
                 stored = await self._write(
@@ -186,14 +186,14 @@ class ErasureBlockStore:
         def skip_refusers(takes: Callable[[DeviceId], bool]) -> Callable[[DeviceId], bool]:
             return lambda device: device not in refusers and takes(device)
 
-        healthy, writable = skip_refusers(self._writer.usable), skip_refusers(self._writer.takes)
+        healthy, writable = skip_refusers(self._writer.is_preferred), skip_refusers(self._writer.is_writable)
         layout = self.domains()
-        fits = not shortfall(wanted, layout) if fall_back else layout.devices >= wanted.fragments
-        durable = [*([wanted] if fits else []), *(() if exactly else stand_ins(wanted))]
+        fits = not describe_shortfall(wanted, layout) if fall_back else layout.devices >= wanted.fragments
+        durable = [*([wanted] if fits else []), *(() if exactly else list_equivalent_profiles(wanted))]
         for willing in (healthy, writable):
             for scheme in durable:
                 if self._has_enough_devices(scheme, willing) and (
-                    scheme is wanted or not shortfall(scheme, self._find_domains(willing))
+                    scheme is wanted or not describe_shortfall(scheme, self._find_domains(willing))
                 ):
                     yield scheme, WriteRules(willing=willing)
         if exactly:
@@ -201,8 +201,8 @@ class ErasureBlockStore:
         if durable and durable[-1].kind is Kind.COPIES:
             yield durable[-1], WriteRules(willing=healthy, short=True)
             yield durable[-1], WriteRules(willing=writable, short=True)
-        for scheme in weaker(wanted) if fall_back else ():
-            if not shortfall(scheme, self._find_domains(healthy)):
+        for scheme in list_weaker_profiles(wanted) if fall_back else ():
+            if not describe_shortfall(scheme, self._find_domains(healthy)):
                 yield scheme, WriteRules(willing=healthy)
 
     def _build_write_error(self, wanted: Profile, goal: Goal, refusers: Mapping[DeviceId, WriteFault]) -> DwError:
@@ -210,14 +210,14 @@ class ErasureBlockStore:
         views, faults = self._topology.devices(), {}
         for device in self._topology.layout().devices:
             refused = refusers.get(device.device)
-            reason = refused.value if refused is not None else self._writer.why_not(device.device)
+            reason = refused.value if refused is not None else self._writer.explain_refusal(device.device)
             if reason and device.device in views:
                 faults[device.device] = reason
         details = [
             f"device {hex_id(d)} on node {hex_id(views[d].node)} {faults[d]}" for d in list(faults)[:REFUSERS_SHOWN]
         ]
         more = f" and {len(faults) - REFUSERS_SHOWN} more" if len(faults) > REFUSERS_SHOWN else ""
-        lacking = shortfall(wanted, self.domains())
+        lacking = describe_shortfall(wanted, self.domains())
         reasons = "; ".join([*([lacking] if lacking else []), *details]) + more
         goal_text = "" if goal is Goal.NONE else f" and the loss of a {goal}"
         losses = counted(wanted.losses_survived, "loss", "losses")
@@ -231,7 +231,7 @@ class ErasureBlockStore:
             NO_PLACEMENT, message, hint="bring the devices back online, or use a profile that needs fewer devices"
         )
 
-    def choice(self, policy: Policy) -> Choice:
+    def resolve_policy(self, policy: Policy) -> Choice:
         """Resolves the policy to a profile for the current layout."""
         return choose(policy, self.domains(), self._options.tier())
 
@@ -239,7 +239,7 @@ class ErasureBlockStore:
         """Implements `BlockStore.validate`."""
         validate(policy, self.domains(), self._options.tier())
 
-    def scheme(self, profile: Profile, length: int) -> Profile:
+    def choose_scheme(self, profile: Profile, length: int) -> Profile:
         """Returns the scheme that the profile uses for a block of this length."""
         return scheme_for(profile, length, small_block_bytes=self._options.small_block_bytes)
 
@@ -247,24 +247,25 @@ class ErasureBlockStore:
         """Implements `BlockStore.wanted`: marks each row with the scheme that the policy requires, if it differs."""
         rows = []
         for stored in blocks:
-            scheme = self.scheme(self.choice(policy).profile, stored.length).scheme
+            scheme = self.choose_scheme(self.resolve_policy(policy).profile, stored.length).scheme
             rows.append(replace(stored, wanted="" if stored.profile == scheme else scheme))
         return tuple(rows)
 
     def effective(self, policy: Policy, length: int) -> tuple[Profile, str]:
         """Returns the scheme to write now, and the desired scheme's name if the first is only a fallback."""
-        wanted = self.scheme(self.choice(policy).profile, length)
-        fallback = in_place_of(wanted, self.domains(), allow_fallback=policy.allow_fallback)
+        wanted = self.choose_scheme(self.resolve_policy(policy).profile, length)
+        fallback = choose_fallback(wanted, self.domains(), allow_fallback=policy.allow_fallback)
         return (wanted, "") if fallback is None else (fallback, wanted.scheme)
 
-    def holds(self, scheme: Profile, goal: Goal = Goal.NONE) -> bool:
+    def can_write(self, scheme: Profile, goal: Goal = Goal.NONE) -> bool:
         """Returns whether the scheme can be written now, with one device per fragment and the goal met."""
         return all(
-            not shortfall(scheme, domains) and keeps(goal, domains, data=scheme.data, parity=scheme.parity)
-            for domains in (self.domains(), self._find_domains(self._writer.usable))
+            not describe_shortfall(scheme, domains)
+            and meets_goal(goal, domains, data=scheme.data, parity=scheme.parity)
+            for domains in (self.domains(), self._find_domains(self._writer.is_preferred))
         )
 
-    def better(self, row: StoredBlock, bucket: str) -> Profile | None:
+    def find_better_scheme(self, row: StoredBlock, bucket: str) -> Profile | None:
         """Returns the scheme to re-encode the block to, or None.
 
         It is the block's desired scheme if enough devices are now available. If the layout has fewer devices than the
@@ -272,11 +273,11 @@ class ErasureBlockStore:
         """
         wanted, present = parse_scheme(row.wanted or row.profile), parse_scheme(row.profile)
         goal = self._topology.goal(bucket)
-        if row.wanted and self.holds(wanted, goal):
+        if row.wanted and self.can_write(wanted, goal):
             return wanted
         if self.domains().devices >= present.fragments:
             return None
-        return next((scheme for scheme in stand_ins(wanted) if self.holds(scheme, goal)), None)
+        return next((scheme for scheme in list_equivalent_profiles(wanted) if self.can_write(scheme, goal)), None)
 
     def domains(self) -> Domains:
         """Returns the failure domains of the current layout. Raises Unavailable blocks.no_layout."""

@@ -42,11 +42,11 @@ class WriteFaults:
         self._noted: dict[DeviceId, _FaultRecord] = {}
 
     @accept_former_keywords(setback="fault")
-    def note(self, device: DeviceId, fault: WriteFault, *, changed_ms: int) -> None:
+    def record(self, device: DeviceId, fault: WriteFault, *, changed_ms: int) -> None:
         until = self._clock.monotonic() + HOLDS_SECONDS[fault]
         self._noted[device] = _FaultRecord(fault=fault, until=until, changed_ms=changed_ms)
 
-    def of(self, device: DeviceId, *, changed_ms: int) -> WriteFault | None:
+    def find_fault(self, device: DeviceId, *, changed_ms: int) -> WriteFault | None:
         """Returns the device's recent fault, or None if none still applies."""
         record = self._noted.get(device)
         if record is None:

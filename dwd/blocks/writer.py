@@ -36,9 +36,9 @@ from dwd.blocks.in_flight import InFlight
 from dwd.blocks.latency import Latencies
 from dwd.blocks.leftovers import Leftovers
 from dwd.blocks.placement.core.layout import Layout
-from dwd.blocks.placement.core.losses import domains_by_device, outlives
+from dwd.blocks.placement.core.losses import domains_by_device, survives_domain_loss
 from dwd.blocks.placement.core.profiles import Profile
-from dwd.blocks.placement.core.substitutes import apart, one_more_loss, substitute
+from dwd.blocks.placement.core.substitutes import choose_substitute, mask_repeated_devices, survives_one_more_loss
 from dwd.blocks.placement.topology import DeviceHealth, Topology, goal_domains
 from dwd.blocks.write_faults import WriteFault, WriteFaults
 from dwd.runtime.files import Buffer
@@ -121,44 +121,48 @@ class BlockWriter:
         """Writes the block and returns its row. Raises NoPlacement, Busy (overloaded device) or DeadlineExceeded."""
         return await _BlockWrite(self, encoded, layout, terms, InFlight(self.tasks, self.clock)).run(deadline)
 
-    def usable(self, device: DeviceId) -> bool:
+    def is_preferred(self, device: DeviceId) -> bool:
         """Returns whether the device is a first choice for writes."""
         view = self.topology.devices().get(device)
-        if view is None or not self.takes(device) or self.faults.of(device, changed_ms=view.changed_ms) is not None:
+        if (
+            view is None
+            or not self.is_writable(device)
+            or self.faults.find_fault(device, changed_ms=view.changed_ms) is not None
+        ):
             return False
-        return self.latencies.usable(device, came_back_ms=view.changed_ms)
+        return self.latencies.is_usable(device, came_back_ms=view.changed_ms)
 
-    def takes(self, device: DeviceId) -> bool:
+    def is_writable(self, device: DeviceId) -> bool:
         """Returns whether the device may be tried at all, even if it failed recently."""
         view = self.topology.devices().get(device)
         return view is not None and view.health is DeviceHealth.UP and view.writable
 
-    def why_not(self, device: DeviceId) -> str:
+    def explain_refusal(self, device: DeviceId) -> str:
         """Returns why the device rejects writes, as a phrase like "is down", or "" if it accepts them."""
         view = self.topology.devices().get(device)
         if view is None or view.health is not DeviceHealth.UP:
             return "is down" if view is not None and view.health is DeviceHealth.DOWN else "is lost"
         if not view.writable:
             return "is draining or read-only"
-        fault = self.faults.of(device, changed_ms=view.changed_ms)
+        fault = self.faults.find_fault(device, changed_ms=view.changed_ms)
         if fault is not None:
             return fault.value
-        return "" if self.latencies.usable(device, came_back_ms=view.changed_ms) else WriteFault.FAILED.value
+        return "" if self.latencies.is_usable(device, came_back_ms=view.changed_ms) else WriteFault.FAILED.value
 
-    def out_of_reach(self, device: DeviceId) -> bool:
+    def is_unreachable(self, device: DeviceId) -> bool:
         """Returns whether the device is down or failing, rather than just full or leaving."""
         view = self.topology.devices().get(device)
         if view is None or view.health is not DeviceHealth.UP:
             return True
-        fault = self.faults.of(device, changed_ms=view.changed_ms)
+        fault = self.faults.find_fault(device, changed_ms=view.changed_ms)
         if not view.writable or fault is WriteFault.FULL:
             return False
-        return fault is not None or not self.latencies.usable(device, came_back_ms=view.changed_ms)
+        return fault is not None or not self.latencies.is_usable(device, came_back_ms=view.changed_ms)
 
     def note_fault(self, device: DeviceId, fault: WriteFault) -> None:
         view = self.topology.devices().get(device)
         if view is not None:
-            self.faults.note(device, fault, changed_ms=view.changed_ms)
+            self.faults.record(device, fault, changed_ms=view.changed_ms)
 
     set_back = accept_former_keywords(setback="fault")(note_fault)  # its name in 1.1
 
@@ -181,7 +185,7 @@ class _BlockWrite:
     """The longest time that a successful fragment write took, in seconds."""
 
     async def run(self, deadline: float) -> StoredBlock:
-        self._intended = self.layout.places(self.encoded.block, self.encoded.profile.fragments)
+        self._intended = self.layout.assigned_devices(self.encoded.block, self.encoded.profile.fragments)
         try:
             self._assign_devices()
             for index, device in enumerate(self._places):
@@ -201,7 +205,10 @@ class _BlockWrite:
     def _assign_devices(self) -> None:
         """Assigns each fragment to its own device if possible, or else to one that has no other fragment."""
         willing = self.terms.willing
-        self._places = [device if device is not None and willing(device) else None for device in apart(self._intended)]
+        self._places = [
+            device if device is not None and willing(device) else None
+            for device in mask_repeated_devices(self._intended)
+        ]
         if None not in self._places and self._meets_goal(self._places):
             return
         for index, device in enumerate(self._places):
@@ -218,7 +225,7 @@ class _BlockWrite:
         on_time = now < slow_at and not self._slow
         until = min(deadline, slow_at if hedging or on_time else deadline, now + LOOK_SECONDS)
         await self._active.wait(max(0.0, until - now), for_all=on_time)
-        while ended := self._active.ended():
+        while ended := self._active.pop_finished():
             self._record_response(*ended, deadline)
             hedging = False  # more answers may be right behind this one
         if self._active.requests:
@@ -233,7 +240,7 @@ class _BlockWrite:
             view = views.get(sent.device)
             if sent.index not in self._stored and (view is None or view.health is not DeviceHealth.UP):
                 self._active.drop(answer)
-                self.writer.latencies.gave_up(sent.device)
+                self.writer.latencies.record_abandoned(sent.device)
                 self._refusers[sent.device] = WriteFault.SILENT
                 if not any(s.index == sent.index for s in self._active.requests.values()):
                     self._replace(sent.index, deadline)
@@ -241,18 +248,18 @@ class _BlockWrite:
     def _record_response(self, sent: _Sent, answer: asyncio.Future[None], at: float, deadline: float) -> None:
         latencies = self.writer.latencies
         if answer.cancelled():
-            latencies.gave_up(sent.device)
+            latencies.record_abandoned(sent.device)
             return
         error = answer.exception()
         if error is None:
-            latencies.answered(sent.device, sent.began, write=True, at=at)
+            latencies.record_response(sent.device, sent.began, write=True, at=at)
             self._slowest = max(self._slowest, at - sent.began)
             self._mark_stored(sent)
             return
         if not isinstance(error, DwError) or isinstance(error, (NoSpace, Busy, Conflict)):
-            latencies.gave_up(sent.device)
+            latencies.record_abandoned(sent.device)
         else:
-            latencies.failed(sent.device)
+            latencies.record_failure(sent.device)
         if not isinstance(error, DwError):
             raise error
         self._exclude(sent.device, WriteFault.FULL if isinstance(error, NoSpace) else WriteFault.FAILED, error)
@@ -309,7 +316,7 @@ class _BlockWrite:
     def _send(self, index: int, device: DeviceId, deadline: float) -> None:
         writer, encoded = self.writer, self.encoded
         self._tried.setdefault(index, []).append(device)
-        began = writer.latencies.began(device)
+        began = writer.latencies.record_start(device)
         fragment = PutFragment(
             device=device,
             key=FragmentKey(encoded.block, index),
@@ -323,7 +330,7 @@ class _BlockWrite:
     def _find_substitute(self, index: int, *, avoid: Collection[DeviceId] = ()) -> DeviceId | None:
         devices = self.writer.topology.devices()
         order = self.layout.device_list(self.layout.partition_of(self.encoded.block))
-        return substitute(
+        return choose_substitute(
             index,
             [*self._places, *self._list_hedges(index)],
             dict.fromkeys(chain(order, sorted(devices))),
@@ -349,14 +356,16 @@ class _BlockWrite:
     def _count_unreachable(self) -> int:
         writer, refusers = self.writer, self._refusers
         return sum(
-            refusers.get(d.device, WriteFault.FULL) is not WriteFault.FULL or writer.out_of_reach(d.device)
+            refusers.get(d.device, WriteFault.FULL) is not WriteFault.FULL or writer.is_unreachable(d.device)
             for d in self.layout.devices
         )
 
     def _is_tolerant(self, places: Sequence[DeviceId | None], second: Sequence[DeviceId]) -> bool:
         nodes = {device: view.node for device, view in self.writer.topology.devices().items()}
         every = [*places, *second]
-        return one_more_loss(every, self._intended, nodes, self.encoded.profile.parity) and self._meets_goal(every)
+        return survives_one_more_loss(every, self._intended, nodes, self.encoded.profile.parity) and self._meets_goal(
+            every
+        )
 
     def _meets_goal(self, places: Sequence[DeviceId | None]) -> bool:
         if self.terms.goal is Goal.NONE:
@@ -365,7 +374,7 @@ class _BlockWrite:
         domains = domains_by_device(
             (views[device] for device in places if device is not None and device in views), self.terms.goal
         )
-        return outlives(places, domains, self.encoded.profile.parity)
+        return survives_domain_loss(places, domains, self.encoded.profile.parity)
 
     def _no_placement(self) -> NoPlacement:
         return NoPlacement(self.encoded.profile.scheme, self._refusers)
@@ -374,7 +383,7 @@ class _BlockWrite:
         """Cancels the requests in flight, and records the unreferenced fragments that they may leave."""
         for answer, sent in self._active.requests.items():
             answer.cancel()
-            self.writer.latencies.gave_up(sent.device)
+            self.writer.latencies.record_abandoned(sent.device)
         for index, devices in self._tried.items():
             for device in devices:
                 used = index in self._stored and keep_intended and device == self._places[index]

@@ -31,5 +31,5 @@ async def note_rotation(job: RunningJob, clock: Clock) -> None:
 
 def rotated_unix_ms(meta: MetaClient, clock: Clock) -> int:
     """Returns the time of the last rotation from the local control state, or 0 if none is known."""
-    known = Records(_KIND, Rotation, meta=meta, clock=clock).known(meta.view)
+    known = Records(_KIND, Rotation, meta=meta, clock=clock).read_local(meta.view)
     return known[0].value.unix_ms if known else 0

@@ -128,20 +128,20 @@ class MetaClient:
         `dwd.meta.core.idempotency`.
         """
         owner, fence = partial(self._view.group_of, command.bucket, command.key), current_fence()
-        return await self.following(
+        return await self.retry_on_wrong_shard(
             lambda: self._proposer.propose(
                 owner(), command, deadline=deadline, fence=fence, once=once, origin=origin, owner=owner
             ),
             deadline=deadline,
         )
 
-    async def following(self, work: Callable[[], Awaitable[A]], *, deadline: float) -> A:
+    async def retry_on_wrong_shard(self, work: Callable[[], Awaitable[A]], *, deadline: float) -> A:
         """Runs `work`, and retries it whenever a shard was split or merged. `work` must look up its shards itself."""
         while True:
             try:
                 return await work()
             except WrongShard as error:
-                await self._router.outlive(GroupId(int(error.fields["group"])), deadline=deadline)
+                await self._router.wait_until_replaced(GroupId(int(error.fields["group"])), deadline=deadline)
 
     async def shard(
         self, group: GroupId, command: ShardCommand, *, deadline: float, fence: Fence | None = None
@@ -193,7 +193,7 @@ class MetaClient:
     async def read_key(self, bucket: str, key: str, query: Query[A], *, deadline: float, nearby: bool = False) -> A:
         """Reads from the shard that owns the key: linearizably, or like `read_nearby` if `nearby` is set."""
         read = self.read_nearby if nearby else self.read_group
-        return await self.following(
+        return await self.retry_on_wrong_shard(
             lambda: read(self._view.group_of(bucket, key), query, deadline=deadline), deadline=deadline
         )
 
@@ -201,7 +201,7 @@ class MetaClient:
         """Reads linearizably from one group. Raises WrongShard if it was split or merged."""
         for _ in range(FOREIGN_LOOKS_MAX):
             answer = await self._router.answer(group, query, deadline=deadline)
-            if not (foreign := foreign_blocks.foreign_in(answer)):
+            if not (foreign := foreign_blocks.find_foreign_blocks(answer)):
                 return answer
             with suppress(NotFound):  # the object was replaced between the two answers
                 return await self._resolve_foreign_blocks(answer, foreign, deadline)
@@ -216,13 +216,13 @@ class MetaClient:
         if self._host.serves(group):
             with suppress(Unavailable, Corrupt, StorageFailed):
                 answer = await self._databases.readers(group).answer(query, index_min=ZERO_INDEX)
-                if not foreign_blocks.foreign_in(answer):
+                if not foreign_blocks.find_foreign_blocks(answer):
                     return answer
         return await self.read_group(group, query, deadline=deadline)
 
     async def list_objects(self, query: ListObjects, *, deadline: float) -> ListAnswer:
         """Returns a page of objects from the bucket's shards."""
-        return await self.following(
+        return await self.retry_on_wrong_shard(
             lambda: listings.list_objects(
                 query, self._shards_for_prefix(query.bucket, query.prefix, query.after), self._make_reader(deadline)
             ),
@@ -231,7 +231,7 @@ class MetaClient:
 
     async def list_versions(self, query: ListVersions, *, deadline: float) -> VersionsAnswer:
         """Returns a page of object versions from the bucket's shards."""
-        return await self.following(
+        return await self.retry_on_wrong_shard(
             lambda: listings.list_versions(
                 query, self._shards_for_prefix(query.bucket, query.prefix, query.after_key), self._make_reader(deadline)
             ),
@@ -240,7 +240,7 @@ class MetaClient:
 
     async def list_uploads(self, query: ListUploads, *, deadline: float) -> UploadsAnswer:
         """Returns a page of multipart uploads from the bucket's shards."""
-        return await self.following(
+        return await self.retry_on_wrong_shard(
             lambda: listings.list_uploads(
                 query, self._shards_for_prefix(query.bucket, query.prefix, query.after_key), self._make_reader(deadline)
             ),
@@ -255,7 +255,9 @@ class MetaClient:
         """
         delete = partial(deletion.delete_bucket, checks=self.deletion_checks, finalizers=self.deletion_finalizers)
         notifies = NOTIFICATION in self._view.documents(name)
-        await self.following(lambda: delete(self, name, deadline=deadline, begun_under=begun_under), deadline=deadline)
+        await self.retry_on_wrong_shard(
+            lambda: delete(self, name, deadline=deadline, begun_under=begun_under), deadline=deadline
+        )
         if notifies:
             with suppress(DwError):  # the bucket is gone all the same, and the worker objects.outbox ends its rules
                 await self._publish_notifications(name, deadline)
@@ -334,16 +336,18 @@ class MetaClient:
         """Returns a random nonzero ID for the `staged` field of StageBlocks and PutPart."""
         return self._rng.bits(ID_BITS) | 1
 
-    def leave(self, seconds: float) -> None:
+    def begin_shutdown(self, seconds: float) -> None:
         """Begins shutdown. Calls that find no leader within `seconds` fail, regardless of their deadline."""
-        self._router.leave(seconds)
+        self._router.begin_shutdown(seconds)
 
     def close(self) -> None:
         self._router.close()
 
     async def _resolve_foreign_blocks(self, answer: A, foreign: Sequence[PlacedBlock], deadline: float) -> A:
-        return await self.following(
-            lambda: foreign_blocks.completed(answer, foreign, self._view.group_of, self._make_reader(deadline)),
+        return await self.retry_on_wrong_shard(
+            lambda: foreign_blocks.resolve_foreign_blocks(
+                answer, foreign, self._view.group_of, self._make_reader(deadline)
+            ),
             deadline=deadline,
         )
 

@@ -270,7 +270,7 @@ def _query_kinds(*modules: types.ModuleType) -> tuple[type[Any], ...]:
     )
 
 
-def answer_of(kind: type[Any]) -> type[Any]:
+def reply_type_of(kind: type[Any]) -> type[Any]:
     """Returns the reply type that a query or inter-region request declares in its generic base class."""
     reply_type: type[Any] = typing.get_args(kind.__orig_bases__[0])[0]
     return reply_type
@@ -311,7 +311,7 @@ _origin_plan = plan_of(RequestOrigin)
 _once_plan = plan_of(Once)
 _commands = _Union(meta_pb2.Envelope, "command", _COMMANDS)
 _questions = _Union(meta_pb2.Question, "question", _QUERIES)
-_answers = _Union(meta_pb2.Answer, "answer", tuple(dict.fromkeys(answer_of(kind) for kind in _QUERIES)))
+_answers = _Union(meta_pb2.Answer, "answer", tuple(dict.fromkeys(reply_type_of(kind) for kind in _QUERIES)))
 
 
 def encode_envelope(envelope: Envelope) -> bytes:

@@ -31,17 +31,17 @@ WAYS: dict[type[Any], str] = {
 """For each result type or nested type, the field that leads to its blocks."""
 
 
-def foreign_in(value: object) -> list[PlacedBlock]:
+def find_foreign_blocks(value: object) -> list[PlacedBlock]:
     """Returns the blocks in a query result that must be looked up in another shard."""
     if isinstance(value, PlacedBlock):
         return [value] if value.foreign else []
     if isinstance(value, tuple):
-        return [placed for element in value for placed in foreign_in(element)]
+        return [placed for element in value for placed in find_foreign_blocks(element)]
     field_name = WAYS.get(type(value))
-    return [] if field_name is None else foreign_in(getattr(value, field_name))
+    return [] if field_name is None else find_foreign_blocks(getattr(value, field_name))
 
 
-async def completed(
+async def resolve_foreign_blocks(
     answer: A,
     foreign: Sequence[PlacedBlock],
     group_of: Callable[[str, str], GroupId],

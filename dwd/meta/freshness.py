@@ -58,7 +58,7 @@ class Freshness:
         """When the newest confirmation began: monotonic seconds, Unix milliseconds."""
         self._refused_at = self._leader_wait_expired_at = self._startup_grace_until = float("-inf")
 
-    def doors_open(self) -> None:
+    def start_grace_period(self) -> None:
         """Starts the startup grace period, in which requests wait for the first confirmation instead of failing."""
         self._startup_grace_until = self._clock.monotonic() + START_SECONDS
 

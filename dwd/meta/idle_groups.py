@@ -19,21 +19,21 @@ class IdleGroups:
     def __init__(self) -> None:
         self._known: dict[GroupId, tuple[LogIndex, float]] = {}
 
-    def keep(self, groups: Iterable[GroupId]) -> None:
+    def retain_only(self, groups: Iterable[GroupId]) -> None:
         """Forgets every group not in `groups`, because this node misses changes to groups that it does not lead."""
         retained = set(groups)
         self._known = {group: known for group, known in self._known.items() if group in retained}
 
-    def note(self, group: GroupId, index: LogIndex, *, until: float = ALWAYS) -> None:
+    def mark_idle(self, group: GroupId, index: LogIndex, *, until: float = ALWAYS) -> None:
         """Records that there was no work at `index`, which was read before the check. This expires at `until`."""
         self._known[group] = (index, until)
 
     def seconds_left(self, groups: Iterable[GroupId], position: Callable[[GroupId], LogIndex], now: float) -> float:
         """Returns how long all these groups stay idle unless they change."""
-        ends = (self._known[group][1] if self.holds(group, position(group), now) else now for group in groups)
+        ends = (self._known[group][1] if self.is_idle(group, position(group), now) else now for group in groups)
         return min(ends, default=ALWAYS) - now
 
-    def holds(self, group: GroupId, index: LogIndex, now: float) -> bool:
+    def is_idle(self, group: GroupId, index: LogIndex, now: float) -> bool:
         """Returns whether the group is still idle: its index is unchanged and the record has not expired."""
         known = self._known.get(group)
         return known is not None and known[0] == index and now < known[1]

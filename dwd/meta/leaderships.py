@@ -41,7 +41,7 @@ class Leaderships(Protocol):
         ...
 
 
-def leading_here(host: LeadingHost) -> Leading:
+def get_local_leaderships(host: LeadingHost) -> Leading:
     """Returns the groups that this node leads. It reads only memory, so it wakes no group."""
     groups = []
     for group in host.groups():

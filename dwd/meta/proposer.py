@@ -20,8 +20,8 @@ from dwd.meta.core.idempotency import Once
 from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.sessions import WINDOW_MAX
-from dwd.meta.core.shard.resharding.bounds import closed
-from dwd.meta.core.stored_texts import reworded_error
+from dwd.meta.core.shard.resharding.bounds import make_closed_error
+from dwd.meta.core.stored_texts import reword_error
 from dwd.meta.core.versions import OLDEST
 from dwd.meta.router import Router
 
@@ -126,7 +126,11 @@ class Proposer:
                 outcome, ambiguous = await self._router.propose(group, payload, deadline=deadline)
                 if isinstance(outcome, WrongShard):
                     self._forget(group, session)
-                    outcome = await self._ask_children(group, payload, owner, deadline) if ambiguous else closed(group)
+                    outcome = (
+                        await self._ask_children(group, payload, owner, deadline)
+                        if ambiguous
+                        else make_closed_error(group)
+                    )
             finally:
                 session.end(sequence)
             if isinstance(outcome, Receipt):
@@ -148,7 +152,7 @@ class Proposer:
         unknown = OutcomeUnknown("meta.outcome_unknown", "the shard closed while the command was in flight")
         try:
             while owner is not None:
-                await self._router.outlive(group, deadline=deadline)
+                await self._router.wait_until_replaced(group, deadline=deadline)
                 group = owner()
                 outcome, _ = await self._router.propose(group, payload, deadline=deadline)
                 if not isinstance(outcome, WrongShard):
@@ -193,7 +197,7 @@ class Proposer:
             if not isinstance(outcome, DwError):
                 return session
             if isinstance(outcome, WrongShard):
-                raise closed(group)
+                raise make_closed_error(group)
             reported_index = outcome.fields.get("index")
             if outcome.code != STALE or not isinstance(reported_index, int):
                 raise _copy_error(outcome)
@@ -216,4 +220,4 @@ def require_conclusive(outcome: Outcome, *, ambiguous: bool) -> Outcome:
 
 def _copy_error(error: DwError) -> DwError:
     """Returns a reworded copy of the error, because several callers may share one outcome."""
-    return reworded_error(error)
+    return reword_error(error)

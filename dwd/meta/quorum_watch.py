@@ -15,7 +15,7 @@ ANSWER_SECONDS = 2.5
 AGAIN_SECONDS = 0.25
 
 
-async def until_quorum_is_lost(meta: MetaClient, clock: Clock) -> None:
+async def wait_for_quorum_loss(meta: MetaClient, clock: Clock) -> None:
     """Returns once a linearizable read of the control group fails, for example when the whole cluster stops."""
     with suppress(DwError):
         while True:

@@ -25,7 +25,7 @@ async def next_page(
 
     Raises whatever `MetaClient` raises, or VersionRefused if an older release served the query.
     """
-    return await meta.following(lambda: _read_page(meta, query, deadline), deadline=deadline)
+    return await meta.retry_on_wrong_shard(lambda: _read_page(meta, query, deadline), deadline=deadline)
 
 
 async def _read_page(meta: MetaClient, query: ScanObjects, deadline: float) -> tuple[ObjectColumns, ScanObjects | None]:

@@ -77,10 +77,10 @@ class Records(Generic[V]):
     async def each(self, prefix: str = "") -> AsyncIterator[Kept[V]]:
         """Yields the records whose names start with `prefix`, in name order."""
         query = ListRecords(prefix=self._folder + prefix)
-        async for row in each_row(lambda page: self._meta.read(page, deadline=self._deadline()), query):
+        async for row in iter_record_rows(lambda page: self._meta.read(page, deadline=self._deadline()), query):
             yield self._decode_record(row)
 
-    def known(self, copy: RecordCopy, prefix: str = "") -> tuple[Kept[V], ...]:
+    def read_local(self, copy: RecordCopy, prefix: str = "") -> tuple[Kept[V], ...]:
         """Returns the records in the local replica, which may be stale. This needs no quorum and wakes no group.
 
         Use it only for kinds that fit in one page: 1,000 records and 512 KiB.
@@ -117,7 +117,7 @@ class Records(Generic[V]):
             await self.put(name, value, expected=old.revision if old else ABSENT, fence=fence)
             return value
 
-        return await until_uncontended(self._folder + name, attempt)
+        return await retry_on_conflict(self._folder + name, attempt)
 
     async def remove(self, name: str, *, expected: int | None = None, fence: Fence | None = None) -> bool:
         """Deletes the record and returns whether it existed. Raises Conflict as `put` does."""
@@ -160,7 +160,7 @@ class Records(Generic[V]):
         return self._clock.monotonic() + CALL_SECONDS
 
 
-async def each_row(read: ReadRecords, query: ListRecords) -> AsyncIterator[RecordRow]:
+async def iter_record_rows(read: ReadRecords, query: ListRecords) -> AsyncIterator[RecordRow]:
     """Yields the rows of all pages of the query, in the order of their paths."""
     after, more = query.after, True
     while more:
@@ -171,7 +171,7 @@ async def each_row(read: ReadRecords, query: ListRecords) -> AsyncIterator[Recor
             yield row
 
 
-async def until_uncontended(
+async def retry_on_conflict(
     path: str,
     attempt: Callable[[], Awaitable[V]],
     *,
@@ -188,6 +188,6 @@ async def until_uncontended(
     raise busy or Busy("meta.record_contended", f"too many concurrent changes to {path}", hint="try again")
 
 
-def numbered(number: int) -> str:
+def zero_padded_name(number: int) -> str:
     """Returns a zero-padded name that sorts in numeric order."""
     return f"{number:020}"

@@ -23,7 +23,7 @@ from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.query import Query
-from dwd.meta.core.shard.resharding.bounds import closed
+from dwd.meta.core.shard.resharding.bounds import make_closed_error
 from dwd.meta.local import Consensus, LocalGroups
 from dwd.meta.peers import Peers
 from dwd.meta.view import ControlView
@@ -69,7 +69,7 @@ class Router:
         self._watched: dict[GroupId, Callable[[], None]] = {}
         self._shutdown_deadline = float("inf")
 
-    def leave(self, seconds: float) -> None:
+    def begin_shutdown(self, seconds: float) -> None:
         """Ends all retries after `seconds`, so that a stopping node does not wait for a leader that may never come."""
         self._shutdown_deadline = min(self._shutdown_deadline, self._clock.monotonic() + seconds)
 
@@ -98,15 +98,15 @@ class Router:
                 self._learn(group, error, attempts, target)
             except OutcomeUnknown as error:
                 ambiguous = True
-                attempts.failed(target, error)
+                attempts.record_failure(target, error)
             except (Unavailable, DeadlineExceeded) as error:
-                attempts.failed(target, error)
+                attempts.record_failure(target, error)
             except DwError as error:
                 if not ambiguous:
                     raise
-                attempts.failed(target, error)
+                attempts.record_failure(target, error)
             if self._is_replaced(group):
-                return closed(group), ambiguous
+                return make_closed_error(group), ambiguous
             await self._back_off(group, attempts, deadline, ambiguous=ambiguous)
 
     async def answer(self, group: GroupId, query: Query[A], *, deadline: float) -> A:
@@ -128,16 +128,16 @@ class Router:
             except NotLeader as error:
                 self._learn(group, error, attempts, target)
             except WrongShard as error:
-                raise closed(group) from error
+                raise make_closed_error(group) from error
             except (Unavailable, DeadlineExceeded, OutcomeUnknown, Corrupt, StorageFailed) as error:
-                attempts.failed(target, error)
+                attempts.record_failure(target, error)
                 if is_local:
                     self._lagging[group] = self._clock.monotonic() + LAGGING_SECONDS
             if self._is_replaced(group):
-                raise closed(group)
+                raise make_closed_error(group)
             await self._back_off(group, attempts, deadline, ambiguous=False)
 
-    async def outlive(self, group: GroupId, *, deadline: float) -> None:
+    async def wait_until_replaced(self, group: GroupId, *, deadline: float) -> None:
         """Waits until this node's shard map has replaced the closed shard with its children. Raises Unavailable."""
         while not self._is_replaced(group):
             if self._clock.monotonic() + PAUSE_SECONDS_MIN >= min(deadline, self._shutdown_deadline):
@@ -194,7 +194,7 @@ class Router:
 
     def _learn(self, group: GroupId, error: NotLeader, attempts: _Attempts, target: NodeId) -> None:
         leader = NodeId(error.leader_node)
-        attempts.failed(target, error)
+        attempts.record_failure(target, error)
         if leader and leader != target:
             self._hints[group] = leader
             attempts.tried.discard(leader)
@@ -238,7 +238,7 @@ class _Attempts:
         self.at_once = False
         self.error: Exception | None = None
 
-    def failed(self, target: NodeId, error: Exception) -> None:
+    def record_failure(self, target: NodeId, error: Exception) -> None:
         self.count += 1
         self.tried.add(target)
         self.error = error

@@ -67,7 +67,7 @@ class StateChecker:
         quarantined = self._host.status(group).quarantined or ""
         recorded = await self._host.examine(group, lambda machine: machine.state_hash(index))
         digest = b"" if recorded is None else recorded.definition.to_bytes(4) + recorded.digest
-        return StateReport(digest=digest, rot=self.rot_of(group) or "", quarantined=quarantined)
+        return StateReport(digest=digest, rot=self.get_corruption(group) or "", quarantined=quarantined)
 
     async def quarantine(self, group: GroupId, replica: ReplicaId, reason: str) -> None:
         """Quarantines the replica, which clears its scan result. Raises NotFound, or whatever `Host` raises."""
@@ -94,7 +94,7 @@ class StateChecker:
         self._suspicions.discard(group)
         return suspected
 
-    def scanned(self, group: GroupId, found: str | None) -> None:
+    def record_scan_result(self, group: GroupId, found: str | None) -> None:
         """Records a completed scan of the local replica. `found` describes the corruption, or is None."""
         try:
             replica = self._host.status(group).replica
@@ -104,7 +104,7 @@ class StateChecker:
             self._corruption.pop(group, None)
             return
         ROT.add(1, group=group)
-        if self.rot_of(group) is None:
+        if self.get_corruption(group) is None:
             _log.error("scan found corrupt metadata rows", group=group, replica=replica, found=found)
             self._notify_corruption(group, found)
         self._corruption[group] = (replica, found)
@@ -114,7 +114,7 @@ class StateChecker:
         for listener in self.on_wrong:
             listener(group, why)
 
-    def rot_of(self, group: GroupId) -> str | None:
+    def get_corruption(self, group: GroupId) -> str | None:
         """Returns the corruption that the last scan found in the current local replica."""
         finding = self._corruption.get(group)
         if finding is None:

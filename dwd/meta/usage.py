@@ -27,12 +27,12 @@ async def buckets_of(meta: MetaClient, user: str) -> list[str]:
 
 async def usage(meta: MetaClient, buckets: Collection[str], *, deadline: float) -> AsyncIterator[Usage]:
     """Yields the usage of each bucket in each shard. Raises Unavailable or DeadlineExceeded."""
-    for group, names in by_shard(meta, buckets).items():
+    for group, names in group_buckets_by_shard(meta, buckets).items():
         for bucket_usage in await usage_in(meta, group, names, deadline=deadline):
             yield bucket_usage
 
 
-def by_shard(meta: MetaClient, buckets: Collection[str]) -> Mapping[GroupId, Sequence[str]]:
+def group_buckets_by_shard(meta: MetaClient, buckets: Collection[str]) -> Mapping[GroupId, Sequence[str]]:
     """Maps each shard to the sorted names of the buckets whose keys it may hold."""
     names = sorted(buckets)
     if len(names) > LOOKED_UP_MAX:

@@ -143,41 +143,43 @@ class ControlView:
             self._federation = (version, federation_config.federation_of(self._read(federation_config.charter_row)))
         return self._federation[1]
 
-    def outlook(self) -> bytes:
+    def region_reports(self) -> bytes:
         """Returns the regions' encoded reports for `dwd.regions.failover`, cached until they change."""
-        return self._outlook.get("", self._versions[Part.OUTLOOK], lambda: self._read(federation_config.outlook))
+        return self._outlook.get(
+            "", self._versions[Part.OUTLOOK], lambda: self._read(federation_config.read_region_health)
+        )
 
-    def shared_bucket(self, name: str) -> int:
+    def shared_bucket_id(self, name: str) -> int:
         """Returns the bucket's federation-wide ID, or 0 if it is not shared with other regions."""
         return self._identities.get(
             name, self._versions[Part.BUCKETS], lambda: self._read(lambda reader: accounts.identity_of(reader, name))
         )
 
-    def pact(self, bucket: str) -> Pact | None:
+    def strong_config(self, bucket: str) -> Pact | None:
         """Returns the bucket's configuration for strong consistency across regions, if it has one."""
         federation = self.federation()
         if federation is None or not federation.charter.pacts:
             return None
-        return federation.charter.pact_of(bucket, self.shared_bucket(bucket))
+        return federation.charter.find_strong_config(bucket, self.shared_bucket_id(bucket))
 
-    def bucket_notes(self, name: str, identity: int) -> Notes:
+    def replicated_bucket_state(self, name: str, identity: int) -> Notes:
         """Reads the bucket's cross-region replicated state, without caching. It is empty for an unknown bucket."""
         return self._read(lambda reader: accounts.find(reader, AccountKind.BUCKET, name, identity)).notes
 
-    def has_heard_of_bucket(self, name: str, identity: int) -> bool:
+    def has_bucket_state(self, name: str, identity: int) -> bool:
         """Returns whether the bucket has replicated state here, even if it was deleted or its name is taken."""
-        return bool(self.bucket_notes(name, identity).seen)
+        return bool(self.replicated_bucket_state(name, identity).seen)
 
-    def bucket_revived(self, name: str, identity: int) -> int:
+    def bucket_undeleted_at(self, name: str, identity: int) -> int:
         """Returns the write ID (dot) at which a deletion of the bucket was last undone, or 0."""
-        notes = self.bucket_notes(name, identity)
+        notes = self.replicated_bucket_state(name, identity)
         return max((note.dot for note in notes.kept if note.name == accounts.LIVE and note.dot != identity), default=0)
 
-    def unshown_protections(self) -> Iterator[Account | None]:
+    def iter_unapplied_protections(self) -> Iterator[Account | None]:
         """Yields the replicated protections and IAM entities not fully applied to local rows. Skip any None items."""
-        yield from self._read(iam_regions.unshown)
+        yield from self._read(iam_regions.list_unapplied)
         for name in self._read(protections.names):
-            yield self._read(partial(protections.unshown, name=name))
+            yield self._read(partial(protections.find_unapplied_account, name=name))
 
     def events(self, query: ListEvents) -> EventsAnswer:
         """Returns a page of the history, without caching."""
@@ -186,7 +188,9 @@ class ControlView:
     def buckets_with(self, kind: str) -> tuple[str, ...]:
         """Returns the names of the buckets that have a document of this kind."""
         return self._holders.get(
-            kind, self._versions[Part.BUCKETS], lambda: self._read(lambda reader: documents.holders(reader, kind))
+            kind,
+            self._versions[Part.BUCKETS],
+            lambda: self._read(lambda reader: documents.buckets_with_document(reader, kind)),
         )
 
     def quota(self, holder: Holder, name: str) -> Quota:
@@ -197,7 +201,7 @@ class ControlView:
             lambda: self._read(lambda reader: quotas.quota(reader, holder, name)),
         )
 
-    def federal_quota(self, holder: Holder, name: str) -> Quota:
+    def federation_quota(self, holder: Holder, name: str) -> Quota:
         """Returns the quota over all regions, or NO_QUOTA."""
         return self._federal_quotas.get(
             f"{holder} {name}",
@@ -293,14 +297,14 @@ class ControlView:
         return self._read(partial(read.key_with_limits, name=access_key))
 
     def regions_knew_key(self, access_key: str) -> bool:
-        return self._read(partial(iam_regions.knew_key, name=access_key))
+        return self._read(partial(iam_regions.was_key_shared, name=access_key))
 
     def iam_names(self, kind: Entity, attribute: str = CREATED) -> list[str]:
         """Returns the entities of a kind that have the attribute, without caching."""
         return self._read(partial(iam.names, kind=kind, attribute=attribute))
 
     def iam_entities(self) -> list[str]:
-        return self._read(iam.described)
+        return self._read(iam.describe_entities)
 
     def oldest_access_key(self) -> AccessKeyRow | None:
         """Returns the oldest enabled access key, without caching."""
@@ -360,7 +364,7 @@ class ControlView:
         return stop
 
     def _read(self, work: Callable[[Reader], A]) -> A:
-        return self._databases.readers(CONTROL_GROUP).inside(work)
+        return self._databases.readers(CONTROL_GROUP).run_in_transaction(work)
 
     def _on_commit(self, parts: frozenset[Part]) -> None:
         """Invalidates the caches and schedules the watchers. Runs on the group's thread after a commit."""

@@ -49,11 +49,11 @@ from dwd.meta.workers.version import VersionWorker
 from dwd.net.discovery.finder import Finder
 from dwd.node.blocks.control_topology import ControlTopology
 from dwd.node.blocks.device_membership import DeviceMembership
-from dwd.node.blocks.healing import build_device_membership, follow_pace, open_healing, scrub_days
+from dwd.node.blocks.healing import build_device_membership, open_healing, scrub_days, watch_repair_pace
 from dwd.node.blocks.layout_workers import FenceWorker, LayoutWorker, RetireWorker
 from dwd.node.blocks.owner import MetaBlockOwner
 from dwd.node.blocks.pins import connect_pins
-from dwd.node.blocks.remote_tiers import open_remotes, tiers_on
+from dwd.node.blocks.remote_tiers import build_remote_tiers, open_remotes
 from dwd.node.blocks.reports import NodeBlockReports
 from dwd.node.blocks.space_workers import build_space_workers
 from dwd.node.context import NodeContext
@@ -69,7 +69,7 @@ from dwd.node.object_workers import lifecycle_workers, notification_workers
 from dwd.node.objects import block_store, open_objects
 from dwd.node.regions import NodeRegions
 from dwd.node.sharding import shard_context
-from dwd.node.steady_state import SteadyState, hears_leader
+from dwd.node.steady_state import SteadyState, has_leader_contact
 from dwd.node.storage import Storage
 from dwd.node.survival import failover_context, survival_context
 from dwd.objects.context import Context
@@ -136,7 +136,7 @@ class Background:
             router = FragmentRouter(topology, storage.fragments, remote)
             copy = await stack.enter_async_context(open_copy(node_context, storage, metadata, router))
             remotes = await stack.enter_async_context(open_remotes(node_context, metadata.client))
-            tiers = tiers_on(node_context, metadata.client, remotes)
+            tiers = build_remote_tiers(node_context, metadata.client, remotes)
             store = block_store(node_context, metadata.client, topology, router, tiers)
             stack.push_async_callback(store.close)
             catalogue = ClientCatalogue(metadata.client)
@@ -183,7 +183,7 @@ class Background:
 
     def start(self, addresses: NodeAddresses) -> None:
         """Starts all workers. Those that need metadata wait for the control state, and leader-only ones may idle."""
-        self.network.whereabouts.listen_at(addresses.grpc)
+        self.network.whereabouts.set_own_address(addresses.grpc)
         self._start_local_workers()
         self.storage.host.purges.shards = MetaBlockOwner(self.metadata.client, self.catalogue)
         self.storage.host.purges.on_order = partial(self.workers.wake, CompactionWorker.name)
@@ -202,8 +202,8 @@ class Background:
         unwatch = view.watch(begin)
         begin()
         self.regions.start(self.jobs)
-        self.workers.quiet.require(SteadyState(self.metadata.host, view, self.storage.devices.slots).holds)
-        self.workers.quiet.require(self.healing.queue.is_idle)
+        self.workers.quiet.add_condition(SteadyState(self.metadata.host, view, self.storage.devices.slots).is_steady)
+        self.workers.quiet.add_condition(self.healing.queue.is_idle)
         _ = self.tasks.spawn(self.workers.quiet.run(), name="quiet")
 
     def _run(self, *workers: Worker | None, pace: float = PACE_DEFAULT, wakes_on: Iterable[Part] = ()) -> None:
@@ -250,8 +250,8 @@ class Background:
                 clock=clock,
                 addresses=addresses,
                 domain=context.domain,
-                devices=self.storage.devices.local,
-                believe=self.storage.devices.believe,
+                devices=self.storage.devices.describe_devices,
+                believe=self.storage.devices.clear_suspicion,
             ),
             self.disks,
             certificate_worker(context, self.network, self.metadata),
@@ -326,7 +326,7 @@ class Background:
         self._run(self.healing.walker, wakes_on=WATCHED)
         self._run(self.healing.worker, pace=PACE_FULL)  # the devices pace it: dwd.blocks.devices.pacing
         self.healing.queue.on_offer = partial(self.workers.wake, self.healing.worker.name)
-        follow_pace(view, self.storage, self.node_context.identity.node_id)
+        watch_repair_pace(view, self.storage, self.node_context.identity.node_id)
         self._run(
             RepairLogWorker(self.healing.ledger, clock),
             SampleWorker(
@@ -371,7 +371,7 @@ class Background:
 def discovery_worker(node_context: NodeContext, network: Network, host: Host) -> Finder:
     """Builds the worker that discovers other nodes while this one has no contact with the control group's leader."""
     seeds = map(str, node_context.settings.cluster.seeds)
-    return Finder(network.whereabouts, network.telling, seeds=seeds, has_leader=partial(hears_leader, host))
+    return Finder(network.whereabouts, network.telling, seeds=seeds, has_leader=partial(has_leader_contact, host))
 
 
 def _build_reports(

@@ -20,20 +20,20 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from dwd.base.errors import DwError, InvalidArgument
-from dwd.base.escaping import accept_any_character, shell_word
+from dwd.base.escaping import accept_any_character, quote_for_shell
 from dwd.base.exits import Exit, exit_code, report
-from dwd.base.help_pages import HELP, asks_for_help, is_verb, page_of
+from dwd.base.help_pages import HELP, asks_for_help, is_runnable, page_of
 from dwd.base.help_text import help_text
 from dwd.base.terminal import has_colours, width_of
 from dwd.base.user_files import STANDARD_INPUT, read_secret
 from dwd.base.version import VERSION
 from dwd.node.commands import slot
-from dwd.node.commands.common import ConfigOption, JsonFlag, refusing_bad_values, say
+from dwd.node.commands.common import ConfigOption, JsonFlag, say, translate_argument_errors
 from dwd.node.commands.formats import about, examine, migrate, trial
 from dwd.node.commands.pod import pod
 from dwd.node.commands.quickstart import quickstart
 from dwd.node.commands.restore_metadata import restore_metadata
-from dwd.runtime.importing import importing
+from dwd.runtime.importing import speed_up_imports
 
 if TYPE_CHECKING:
     from dwd.node.setup.initialise import Initialised
@@ -93,7 +93,7 @@ def init(
     as_json: JsonFlag = False,
 ) -> None:
     """Create a cluster with its ID, CA, first operator and first access key. Does not start the daemon."""
-    with importing():
+    with speed_up_imports():
         from dwd.node.config.load import load
         from dwd.node.setup.initialise import initialise
         from dwd.runtime.clock import SystemClock, SystemRng
@@ -103,13 +103,13 @@ def init(
     order = b""
     options = {"at": at, "backup": backup, "policy": policy, "instant": "true" * instant, "drill": "true" * drill}
     if from_backup or identity or any(options.values()):
-        from dwd.base.instants import interpretation, restore_point
-        from dwd.node.setup.from_backup import restore_order
+        from dwd.base.instants import explain_parsed_time, restore_point
+        from dwd.node.setup.from_backup import build_restore_request
 
         options["at"] = restore_point(at, SystemClock().unix_ms())
-        if note := interpretation("--at", at, options["at"]):
+        if note := explain_parsed_time("--at", at, options["at"]):
             sys.stderr.write(note + "\n")
-        order = restore_order(from_backup, identity, options, nodes=wait_for_nodes)
+        order = build_restore_request(from_backup, identity, options, nodes=wait_for_nodes)
     created = initialise(
         settings,
         cluster_name=cluster_name,
@@ -136,7 +136,7 @@ def _print_cluster(created: Initialised, cluster_name: str, node: Node, config: 
         "access_key": created.access_key.id,
         "key_file": str(key_file),
     }
-    option = f" --config {shell_word(config)}" if config else ""
+    option = f" --config {quote_for_shell(config)}" if config else ""
     say(
         json.dumps(facts)
         if as_json
@@ -145,7 +145,7 @@ def _print_cluster(created: Initialised, cluster_name: str, node: Node, config: 
         f"  operator files  {folder}  (cluster.json, certificate and key for dwctl)\n"
         f"  access key      {created.access_key.id}  (secret in {folder / 's3.json'})\n"
         f"  key file        {key_file}  (keep a copy away from this machine, for dwd restore-metadata)\n"
-        f"next: dwd run{option} (or start the service); dwctl context use {shell_word(folder)}; dwctl node join-token"
+        f"next: dwd run{option} (or start the service); dwctl context use {quote_for_shell(folder)}; dwctl node join-token"
     )
 
 
@@ -158,7 +158,7 @@ def join(
     as_json: JsonFlag = False,
 ) -> None:
     """Join this machine to the cluster that issued the token. Does not start the daemon. Safe to repeat."""
-    with importing():
+    with speed_up_imports():
         from dwd.base.ids import hex_id
         from dwd.node.config.load import load
         from dwd.node.setup.join import join as join_cluster
@@ -172,7 +172,7 @@ def join(
         raise InvalidArgument("token.malformed", message, hint="create one with `dwctl node join-token`") from None
     identity = asyncio.run(join_cluster(settings, text, clock=SystemClock(), rng=SystemRng()))
     facts = {"cluster_id": identity.cluster_id, "node_id": hex_id(identity.node_id), "name": identity.node_name}
-    option = f" --config {shell_word(config)}" if config else ""
+    option = f" --config {quote_for_shell(config)}" if config else ""
     say(
         json.dumps(facts)
         if as_json
@@ -184,7 +184,7 @@ def join(
 @app.command()
 def run(config: ConfigOption = None, standby: Annotated[bool, typer.Option("--standby", hidden=True)] = False) -> None:
     """Run the daemon in the foreground until SIGTERM or SIGINT."""
-    with importing():
+    with speed_up_imports():
         from dwd.node.config.load import load_with_former_names
         from dwd.node.main import run_daemon
         from dwd.node.standby import stand_by
@@ -236,7 +236,7 @@ def recover(
         "authority": result.recovery.authority,
         "checked": list(result.checked),
     }
-    option = f" --config {shell_word(config)}" if config else ""
+    option = f" --config {quote_for_shell(config)}" if config else ""
     lines = [f"node {facts['node_id']} has a certificate valid until {until:%Y-%m-%d %H:%M} UTC", *result.checked]
     say(
         json.dumps(facts)
@@ -275,7 +275,7 @@ def operator_issue(
         if as_json
         else (
             f"issued a certificate for operator {issued.name} with role {issued.role}\nnext: dwctl context use "
-            f"{shell_word(out)}"
+            f"{quote_for_shell(out)}"
         )
     )
 
@@ -283,20 +283,24 @@ def operator_issue(
 @app.command("check-config")
 def check_config(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
     """Check the settings and the files and addresses in them. Lists all errors, and exits 2 if there are any."""
-    from dwd.node.config.descriptors import described, fd_budget
-    from dwd.node.config.faults import refuse
+    from dwd.node.config.descriptors import describe_fd_budget, fd_budget
+    from dwd.node.config.faults import build_config_error
     from dwd.node.config.load import load_with_faults
-    from dwd.node.setup.check import faults_of
+    from dwd.node.setup.check import find_config_faults
     from dwd.runtime.clock import SystemClock
     from dwd.runtime.os_files import OsFiles
 
     settings, former, refused = load_with_faults(config, os.environ)
     if refused and not as_json:
-        raise refuse(config, refused)
-    faults = refused or faults_of(settings, OsFiles(), clock=SystemClock())
+        raise build_config_error(config, refused)
+    faults = refused or find_config_faults(settings, OsFiles(), clock=SystemClock())
     warnings = [name.fault for name in former if name.fault not in faults]
     if as_json:
-        say(json.dumps({"faults": [item.told for item in faults], "warnings": [item.told for item in warnings]}))
+        say(
+            json.dumps(
+                {"faults": [item.json_fields for item in faults], "warnings": [item.json_fields for item in warnings]}
+            )
+        )
     else:
         for warning in warnings:
             say(f"warning: {warning}")
@@ -304,7 +308,7 @@ def check_config(config: ConfigOption = None, as_json: JsonFlag = False) -> None
             say(str(fault))
         about = config or "defaults and DWD_ variables (no file specified)"
         count = "1 error" if len(faults) == 1 else f"{len(faults)} errors"
-        say(described(fd_budget(settings, resource.getrlimit(resource.RLIMIT_NOFILE)[1])))
+        say(describe_fd_budget(fd_budget(settings, resource.getrlimit(resource.RLIMIT_NOFILE)[1])))
         say(f"{about}: {count}" if faults else f"{about}: the settings are valid")
     if faults:
         raise typer.Exit(Exit.USAGE)
@@ -313,9 +317,9 @@ def check_config(config: ConfigOption = None, as_json: JsonFlag = False) -> None
 @app.command("config")
 def show_config() -> None:
     """Print a settings file with the description and default of every key."""
-    from dwd.node.config.document import document
+    from dwd.node.config.document import render_sample_config
 
-    say(document().rstrip("\n"))
+    say(render_sample_config().rstrip("\n"))
 
 
 def print_version(*, asked: bool) -> None:
@@ -333,7 +337,7 @@ def main(command: typer.Typer = app) -> None:
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")  # the search reads every installed package's metadata
     accept_any_character(sys.stdout)
     try:
-        with refusing_bad_values():
+        with translate_argument_errors():
             _exit_with_help(command, sys.argv[1:])
             command()
     except DwError as error:
@@ -349,8 +353,8 @@ def _exit_with_help(root: typer.Typer, words: list[str]) -> None:
     name = "dwd"
     while words and words[0] in getattr(command, "commands", {}):
         command, name, words = command.commands[words[0]], f"{name} {words[0]}", words[1:]
-    is_unknown = bool(words) and not is_verb(command) and not words[0].startswith("-")
-    if not is_unknown and (asks_for_help(command, words) or not (words or is_verb(command))):
+    is_unknown = bool(words) and not is_runnable(command) and not words[0].startswith("-")
+    if not is_unknown and (asks_for_help(command, words) or not (words or is_runnable(command))):
         text = help_text(page_of(name, command), width_of(sys.stdout), colours=has_colours(sys.stdout))
         sys.stdout.write(text + "\n")
         sys.exit(Exit.DONE if words else Exit.USAGE)

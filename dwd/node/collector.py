@@ -11,7 +11,7 @@ from dwd.base.clock import Clock
 from dwd.meta.view import ControlView
 from dwd.node.config.settings import Settings
 from dwd.runtime.observability import increments, sampling
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 from dwd.runtime.worker import Progress
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 @asynccontextmanager
-async def tracing_to_collector(settings: Settings, view: ControlView) -> AsyncIterator[Sender | None]:
+async def export_traces(settings: Settings, view: ControlView) -> AsyncIterator[Sender | None]:
     """Exports request traces while the context is open. Yields None if no collector is configured."""
     telemetry = settings.telemetry
     if not telemetry.otlp_endpoint:
@@ -56,5 +56,5 @@ class MetricsPush:
 
         await increments.gather()
         period = Period(began_ns=self._began_ms * 1_000_000, now_ns=self._clock.unix_ms() * 1_000_000)
-        self._sender.send_metrics(await in_turns(collect(self._node, period)))
+        self._sender.send_metrics(await run_in_steps(collect(self._node, period)))
         return Progress.IDLE

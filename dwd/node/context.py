@@ -17,7 +17,7 @@ from dwd.node.config.descriptors import fd_budget
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.paths import DataClaim, claim_data, paths_of
 from dwd.node.data_dir.starts import StartTokens
-from dwd.node.identity.recoveries import tell as tell_recoveries
+from dwd.node.identity.recoveries import log_recoveries as tell_recoveries
 from dwd.node.membership.removal import require_not_removed
 from dwd.node.ports import Ports
 from dwd.raft.quorum_loss.epochs import Epochs

@@ -20,7 +20,7 @@ from dwd.api.admin.context import AdminContext
 from dwd.base.errors import DwError
 from dwd.base.ids import hex_id
 from dwd.node.background import Background
-from dwd.node.collector import MetricsPush, tracing_to_collector
+from dwd.node.collector import MetricsPush, export_traces
 from dwd.node.config.settings import Settings
 from dwd.node.context import NodeContext, load_context
 from dwd.node.data_dir.version_guard import guard_version
@@ -30,15 +30,15 @@ from dwd.node.identity.recoveries import audit as audit_recovery
 from dwd.node.metadata import Metadata
 from dwd.node.metadata_copy.fencing import supersede_if_fenced
 from dwd.node.metadata_copy.search import require_not_behind, require_nothing_to_restore
-from dwd.node.metadata_disk import follow_disk, start_disk_monitor
+from dwd.node.metadata_disk import start_disk_monitor, start_disk_workers
 from dwd.node.network import Network
 from dwd.node.ports import Ports
 from dwd.node.serving.listeners import Listeners
 from dwd.node.serving.shutdown import GracefulShutdown
-from dwd.node.setup.bootstrap import found_groups, propose_cluster, raise_versions
+from dwd.node.setup.bootstrap import create_initial_groups, propose_cluster, raise_versions
 from dwd.node.setup.initialise import load_bootstrap
 from dwd.node.storage import Storage
-from dwd.node.upgrade.offline import migrated
+from dwd.node.upgrade.offline import run_offline_migrations
 from dwd.runtime.loop_lag import LoopLag
 from dwd.runtime.notify import Notifier
 from dwd.runtime.tasks import Tasks
@@ -50,7 +50,7 @@ READY_SECONDS = 0.1
 SET_UP_CHECK = "setup"
 
 SetUp = Callable[[AdminContext], Awaitable[None]]
-"""Runs once the node serves. The probes `started` and `ready` fail until it returns. An error stops the node."""
+"""Runs once the node serves. The probes `check_startup` and `ready` fail until it returns. An error stops the node."""
 
 
 class Daemon:
@@ -92,25 +92,25 @@ class Daemon:
         _ = tasks.spawn(lag.run(), name="loop lag")
         disk = await start_disk_monitor(node_context, tasks)
         network = await stack.enter_async_context(Network.open(node_context))
-        await network.require_alone()
+        await network.require_single_instance()
         await network.require_compatible_peers(node_context)
-        await stack.enter_async_context(migrated(node_context))
+        await stack.enter_async_context(run_offline_migrations(node_context))
         storage = await stack.enter_async_context(Storage.open(node_context))
         _require_current_metadata(node_context, storage)
         metadata = await stack.enter_async_context(Metadata.open(node_context, network, storage.log))
         lag.pulse = metadata.host.pulse
         window = await stack.enter_async_context(guard_version(node_context, metadata))
         audit_recovery(node_context.files, node_context.paths, node_context.identity.credential, metadata.trail)
-        collector = await stack.enter_async_context(tracing_to_collector(self._settings, metadata.client.view))
+        collector = await stack.enter_async_context(export_traces(self._settings, metadata.client.view))
         background = await stack.enter_async_context(Background.open(node_context, network, storage, metadata))
-        stack.callback(follow_disk(disk, node_context, storage.log, metadata, background.workers))
+        stack.callback(start_disk_workers(disk, node_context, storage.log, metadata, background.workers))
         shutdown = GracefulShutdown(node_context, metadata, background.survival.door, tasks)
         checks = {SET_UP_CHECK: self._check_set_up} if self._pending_set_up else {}
         listeners = await stack.enter_async_context(Listeners.open(background, lag, shutdown, checks))
         self._listeners = listeners
         bootstrap = load_bootstrap(node_context.paths, node_context.identity)
         if bootstrap is not None:
-            await found_groups(metadata.host, node_context.identity, bootstrap, node_context.rng)
+            await create_initial_groups(metadata.host, node_context.identity, bootstrap, node_context.rng)
             await propose_cluster(
                 metadata.client,
                 node_context.identity,
@@ -141,7 +141,7 @@ class Daemon:
             if self._shutdown is not None:
                 await self._shutdown.begin(failed=self.failure is not None)
 
-    def listening(self) -> dict[str, str]:
+    def describe_listeners(self) -> dict[str, str]:
         """Returns this node's id and listening addresses, for the log."""
         if self._listeners is None:
             return {}
@@ -168,7 +168,7 @@ class Daemon:
 
     async def _report_ready(self, node_context: NodeContext, listeners: Listeners) -> None:
         health = listeners.context.health
-        while not all(check.passed or check.name == SET_UP_CHECK for check in health.started().results):  # noqa: ASYNC110 - readiness turns with time too, nothing announces it
+        while not all(check.passed or check.name == SET_UP_CHECK for check in health.check_startup().results):  # noqa: ASYNC110 - readiness turns with time too, nothing announces it
             await asyncio.sleep(READY_SECONDS)
         if self._pending_set_up is not None:
             try:
@@ -178,12 +178,12 @@ class Daemon:
                 self._on_stop()
                 return
             self._pending_set_up = None
-        self._notifier.ready(f"node {node_context.settings.node.name} is serving S3 on {listeners.addresses.s3}")
+        self._notifier.report_ready(f"node {node_context.settings.node.name} is serving S3 on {listeners.addresses.s3}")
         _log.info("ready")
 
     async def _ping(self) -> None:
         while True:
-            self._notifier.watchdog()
+            self._notifier.ping_watchdog()
             await asyncio.sleep(self._notifier.ping_seconds)
 
 

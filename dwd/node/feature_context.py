@@ -14,13 +14,13 @@ from dwd.meta.copy_status import CopyStatus
 from dwd.meta.core.control.rows import Role
 from dwd.net.pki.peers import Peer, PeerKind
 from dwd.node.background import Background
-from dwd.node.config.listing import listing
+from dwd.node.config.listing import list_effective_settings
 from dwd.node.gateway_workers.daemon.pool import WorkerPool
 from dwd.node.installation import installation_of, s3_listener
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 from dwd.node.processes.supervisor import child_processes
-from dwd.node.serving.readiness import health_of
+from dwd.node.serving.readiness import build_health_checks
 from dwd.node.serving.shutdown import GracefulShutdown
 from dwd.runtime.config.sections import Section
 from dwd.runtime.loop_lag import LoopLag
@@ -58,9 +58,9 @@ def feature_context(
         keyring=lambda: node_context.keyring,
         loop_lag=lag.seconds,
         s3=s3_listener(node_context.settings),
-        settings=lambda: listing(node_context.settings),
+        settings=lambda: list_effective_settings(node_context.settings),
         recovery=metadata.recovery,
-        certificate=network.certificate.standing,
+        certificate=network.certificate.get_status,
         role_of=partial(_resolve_role, network, metadata),
         operator_life=timedelta(minutes=node_context.settings.identity.operator_certificate_minutes),
         finder=background.finder,
@@ -73,7 +73,7 @@ def feature_context(
         paths=node_context.paths,
         device_paths=tuple(device.path for device in node_context.settings.devices),
         middleware=node_context.middleware,
-        health=health_of(node_context.identity.node_id, network, metadata, background),
+        health=build_health_checks(node_context.identity.node_id, network, metadata, background),
         tasks=background.tasks,
         stack=stack,
         drain_seconds=shutdown.seconds_left,

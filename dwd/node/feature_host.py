@@ -23,7 +23,7 @@ UNUSED_SECONDS = 30.0
 """A worker that is not in use tests its condition this often, and whenever the control group changes."""
 
 
-def import_starts(features: Iterable[Feature]) -> None:
+def preload_features(features: Iterable[Feature]) -> None:
     """Imports each feature's `start` function. A standby daemon calls this before it waits to take over."""
     for feature in features:
         if feature.start:

@@ -60,7 +60,7 @@ def process_fallbacks() -> tuple[Fallback, ...]:
     with socket.socket() as connection:
         works = {
             Fallback.GATHERED_WRITES: hasattr(os, "pwritev"),
-            Fallback.TLS: tls_transport.is_fast(),
+            Fallback.TLS: tls_transport.has_aiofastnet(),
             Fallback.SHARED_OPENSSL: not tls_transport.lacks_shared_openssl(),
             Fallback.ERASURE_CODING: isinstance(fragment_math(), IsalMath),
             Fallback.CRC32C: google_crc32c.implementation != "python",
@@ -68,7 +68,7 @@ def process_fallbacks() -> tuple[Fallback, ...]:
             Fallback.PROTOBUF: api_implementation.Type() != "python",
             Fallback.MALLOC_TRIM: can_trim(),
             Fallback.TCP_INFO: counts_acknowledged_bytes(connection),
-            Fallback.LANDLOCK: landlock.is_offered(),
+            Fallback.LANDLOCK: landlock.is_available(),
         }
     return tuple(fallback for fallback, fast in works.items() if not fast)
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from dwd.base.frozen import frozen
 from dwd.net.keys.fips import OpenSsl, require_fips
-from dwd.runtime.allocator import choose_arenas, give_memory_back
+from dwd.runtime.allocator import choose_arenas, configure_malloc
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.descriptors import RESERVE, RESERVED, DescriptorLimit, raise_limit
 from dwd.runtime.isal_library import choose_crc32c
@@ -51,10 +51,10 @@ def prepare_process(options: ProcessOptions) -> DescriptorLimit:
     """
     if options.fips:
         require_fips(OpenSsl())
-    give_memory_back(choose_arenas(cores()))
+    configure_malloc(choose_arenas(cores()))
     choose_crc32c()
     limit = raise_limit()
-    RESERVED.hold(RESERVE)
+    RESERVED.resize(RESERVE)
     logs.configure(level=logs.Level(options.log_level), node=options.node, as_json=options.json_logs)
     watch_process(SystemClock())
     return limit

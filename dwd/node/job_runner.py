@@ -22,7 +22,7 @@ async def job_runner(context: NodeContext, meta: MetaClient) -> AsyncIterator[Jo
     async with Tasks("jobs", _log_failure) as tasks:
         node = context.identity.node_id
         runner = JobRunner(node=node, meta=meta, kinds=(), tasks=tasks, clock=context.clock, rng=context.rng)
-        with runner.watched():
+        with runner.register_gauges():
             yield runner
 
 

@@ -81,7 +81,7 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
         LeaderFailover(failover),
         DomainFailover("node", failover),
         DomainFailover("zone", failover),
-        RotateAuthorityKind(nodes, context.keyring(), clock, regions.gossip.unaware),
+        RotateAuthorityKind(nodes, context.keyring(), clock, regions.gossip.publish_authorities),
         DropAuthorityKind(nodes),
         RotateKind(node=context.node, meta=meta, ring=context.keyring(), clock=clock),
     )

@@ -22,16 +22,16 @@ from dwd.node.config.descriptors import fd_budget
 from dwd.node.config.former_names import FormerName
 from dwd.node.config.settings import Settings
 from dwd.node.daemon import Daemon, SetUp
-from dwd.node.feature_host import import_starts
+from dwd.node.feature_host import preload_features
 from dwd.node.features import FEATURES
 from dwd.node.interpreter import GC_THRESHOLDS, options_of, prepare_process
 from dwd.node.ports import Ports
-from dwd.runtime.allocator import keeping_no_spare_memory
+from dwd.runtime.allocator import trim_eagerly
 from dwd.runtime.descriptors import DescriptorLimit
 from dwd.runtime.notify import Notifier, notifier_from
 from dwd.runtime.pinned_package import pin_package
 from dwd.runtime.process_metrics import STARTS
-from dwd.runtime.threads import put_threads_behind, started_pool
+from dwd.runtime.threads import deprioritize_other_threads, start_thread_pool
 
 _log = structlog.get_logger("dwd.node")
 
@@ -39,7 +39,7 @@ DEFAULT_THREADS = 8
 """The number of threads for work that has no pool of its own."""
 DEVICE_THREAD_SECONDS = 1.0
 
-import_starts(FEATURES)
+preload_features(FEATURES)
 
 
 def run_daemon(
@@ -80,7 +80,7 @@ def _log_descriptors(settings: Settings, limit: DescriptorLimit) -> None:
     budget = fd_budget(settings, limit.soft)
     facts = {"limit": limit.soft, "raised_from": limit.before, "needed": budget.needed, "store": budget.store}
     facts |= {"s3": budget.s3, "grpc": budget.grpc, "admin": budget.admin}
-    if budget.short:
+    if budget.is_too_low:
         hint = "raise LimitNOFILE (systemd) or the hard limit of ulimit -n"
         _log.warning("too few file descriptors for the configured connection limits", hint=hint, **facts)
     else:
@@ -91,19 +91,19 @@ async def _serve(settings: Settings, ports: Ports, notifier: Notifier, set_up: S
     gc.set_threshold(*GC_THRESHOLDS)
     stopping = asyncio.Event()
     loop = asyncio.get_running_loop()
-    loop.set_default_executor(started_pool(DEFAULT_THREADS, "dwd-work"))
+    loop.set_default_executor(start_thread_pool(DEFAULT_THREADS, "dwd-work"))
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stopping.set)
     daemon = Daemon(settings, on_stop=stopping.set, notifier=notifier, ports=ports, set_up=set_up)
     try:
-        with keeping_no_spare_memory():
+        with trim_eagerly():
             await daemon.start()
             gc.collect()
         gc.freeze()
-        put_threads_behind()
-        _log.info("serving", **daemon.listening())
+        deprioritize_other_threads()
+        _log.info("serving", **daemon.describe_listeners())
         await stopping.wait()
-        notifier.stopping()
+        notifier.report_stopping()
         if daemon.set_up_error is not None:
             raise daemon.set_up_error
         _log.info("stopping")

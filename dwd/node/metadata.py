@@ -63,9 +63,9 @@ class Metadata:
     def trail(self) -> AuditLog:
         return self.trail_parts.recorder
 
-    def leave(self, seconds: float = LEAVE_SECONDS) -> None:
+    def begin_shutdown(self, seconds: float = LEAVE_SECONDS) -> None:
         """Begins the shutdown. Requests that still wait for a quorum fail after `seconds`."""
-        self.client.leave(seconds)
+        self.client.begin_shutdown(seconds)
         asyncio.get_running_loop().call_later(seconds, self.host.fail_waiting)
 
     @classmethod
@@ -104,19 +104,19 @@ class Metadata:
             rng=node_context.rng,
         )
         recovery = Execution(node_context.identity.node_id, host, node_context.epochs)
-        node_context.epochs.serve(
+        node_context.epochs.set_callbacks(
             holds=lambda: bool(host.groups()), obey=recovery.obey, on_fenced=node_context.on_fatal
         )
         try:
             await host.start()
-            network.follow(node_context, client.view, client.freshness)
+            network.sync_with_control(node_context, client.view, client.freshness)
             async with (
                 Tasks("metadata", lambda _name, error: node_context.on_fatal(error)) as tasks,
-                open_trail(node_context, network, host, client, local, peers, audit) as trail,
+                open_audit_log(node_context, network, host, client, local, peers, audit) as trail,
             ):
                 _ = network.routes.watch(partial(_report_poor_links, network, host))
                 _ = tasks.spawn(client.freshness.run(), name="freshness")
-                with host.watched():
+                with host.register_gauges():
                     yield cls(
                         host=host, client=client, databases=databases, audit=audit, recovery=recovery, trail_parts=trail
                     )
@@ -129,7 +129,7 @@ class Metadata:
 
 
 @asynccontextmanager
-async def open_trail(
+async def open_audit_log(
     node_context: NodeContext,
     network: Network,
     host: Host,
@@ -152,10 +152,10 @@ async def open_trail(
     replicas = Replicas(node=node, meta=meta, local=local, peers=peers, suspect=suspect, clock=clock)
     keys = Keys(meta=meta, ring=node_context.keyring, clock=clock)
     audit = AuditContext.of(recorder, founder, keys, replicas, meta, clock)
-    checker.on_wrong.append(audit.found_wrong)
+    checker.on_wrong.append(audit.record_corruption)
     with ExitStack() as stack:
         stack.callback(meta.view.watch(recorder.wake))
-        stack.enter_context(metrics.exported(recorder.status))
+        stack.enter_context(metrics.export_gauges(recorder.status))
         async with recorder.running(node_context.on_fatal):
             yield audit
 
@@ -203,7 +203,7 @@ def _build_transport(node_context: NodeContext, network: Network) -> GrpcTranspo
         node=node_context.identity.node_id,
         channels=network.channels,
         epochs=node_context.epochs,
-        introduce=partial(network.introduce, node_context),
+        introduce=partial(network.learn_addresses, node_context),
     )
     transport.register(network.server)
     network.routes.is_overloaded = transport.gaps.is_overloaded

@@ -29,7 +29,7 @@ async def start_disk_monitor(context: NodeContext, tasks: Tasks) -> DiskMonitor:
     return disk
 
 
-def follow_disk(
+def start_disk_workers(
     disk: DiskMonitor, context: NodeContext, log: RaftLog, metadata: Metadata, workers: WorkerRunner
 ) -> Callable[[], None]:
     """Starts the disk's workers and forwards each free-space measurement. Returns a function that unsubscribes."""
@@ -38,8 +38,8 @@ def follow_disk(
     vacuum = VacuumWorker(disk, host, databases)
 
     def forward_measurement() -> None:
-        log.fit(disk.free)
-        databases.fit(disk.free)
+        log.fit_to_free_space(disk.free)
+        databases.limit_wal_size(disk.free)
         host.note_full(disk.why_full())
         for worker in (vacuum, report):
             with suppress(DwError):  # the worker records the error when it next runs

@@ -93,7 +93,7 @@ class Network:
             address_table.node,
             node_context.identity.credential,
             directory,
-            members=membership.committed,
+            members=membership.get_committed_addresses,
             clock=node_context.clock,
         )
         channels = routes.channels
@@ -124,38 +124,38 @@ class Network:
             telling=GrpcGossip(channels, address_table, node_context.clock),
         )
         if network.bulk is not None:
-            network.certificate.also_show(network.bulk)
+            network.certificate.add_listener(network.bulk)
         network.telling.register(network.server)
-        RoutingService(directory, partial(routes.suspect, suddenly=True, tells=False)).register(server)
+        RoutingService(directory, partial(routes.schedule_probe, suddenly=True, tells=False)).register(server)
         return network
 
-    async def require_alone(self) -> None:
+    async def require_single_instance(self) -> None:
         """Raises Conflict if this node already runs at a previous address (`dwd.net.discovery.duplicate_check`)."""
         node_id = self.whereabouts.node
-        addresses = (self.whereabouts.before, self.membership.committed().get(node_id, ""))
+        addresses = (self.whereabouts.previous_address, self.membership.get_committed_addresses().get(node_id, ""))
         await require_no_duplicate(self.telling, node_id, (address for address in addresses if address))
 
     async def require_compatible_peers(self, node_context: NodeContext) -> None:
         """Raises VersionRefused when a running node is more than one series older than this one."""
-        peers = self.membership.committed().keys() - {self.whereabouts.node}
+        peers = self.membership.get_committed_addresses().keys() - {self.whereabouts.node}
         marker = read_marker(node_context.files, node_context.paths.owner)
         await require_compatible_peers(self.channels, peers, marker.version)
 
-    def introduce(self, node_context: NodeContext, addresses: Mapping[NodeId, str]) -> None:
+    def learn_addresses(self, node_context: NodeContext, addresses: Mapping[NodeId, str]) -> None:
         """Learns node addresses from a peer that sends a replica here.
 
         The control group may come from a node that joined after this one, whose address is otherwise unknown.
         """
-        if self.membership.introduce(addresses):
-            save_peers(node_context.files, node_context.paths, self.membership.committed())
+        if self.membership.add_addresses(addresses):
+            save_peers(node_context.files, node_context.paths, self.membership.get_committed_addresses())
 
-    def follow(self, node_context: NodeContext, view: ControlView, freshness: Freshness) -> None:
+    def sync_with_control(self, node_context: NodeContext, view: ControlView, freshness: Freshness) -> None:
         """Keeps addresses, members and operators in sync with the control group.
 
         Removed nodes and revoked operators are disconnected. Operators' requests are admitted only while `freshness`
         considers the local replica current.
         """
-        saved_addresses = dict(self.membership.committed())
+        saved_addresses = dict(self.membership.get_committed_addresses())
 
         def apply_changes() -> None:
             nonlocal saved_addresses
@@ -164,16 +164,16 @@ class Network:
                 return
             for node in self.membership.update(topology):
                 self._cut_off(node)
-            addresses = dict(self.membership.committed())
+            addresses = dict(self.membership.get_committed_addresses())
             if addresses != saved_addresses:
                 saved_addresses = addresses
                 save_peers(node_context.files, node_context.paths, addresses)
-            if self.membership.admit_operators(view.operators()):
+            if self.membership.update_operators(view.operators()):
                 closed_streams = self.server.close_denied()
                 if closed_streams:
                     _log.info("closed the streams of operators who no longer have access", streams=closed_streams)
 
-        self.membership.go_by(freshness.require)
+        self.membership.set_freshness_check(freshness.require)
         view.watch(apply_changes)
         apply_changes()
 
@@ -195,7 +195,7 @@ def _make_bulk_listener(node_context: NodeContext) -> BulkListener | None:
 
 def _operators_left(membership: Membership, now_ms: int) -> list[tuple[float, dict[str, str | int]]]:
     """Returns the seconds until each operator's certificate expires, if its expiry is known."""
-    rows = membership.operators_in_force()
+    rows = membership.list_enabled_operators()
     return [((row.expires_unix_ms - now_ms) / 1000, {"operator": row.name}) for row in rows if row.expires_unix_ms]
 
 

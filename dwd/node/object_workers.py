@@ -49,7 +49,7 @@ def notification_workers(context: NodeContext, meta: MetaClient, tasks: Tasks) -
     disk = partial(context.files.free_bytes, context.paths.data)
     budget = DiskBudget(node=context.identity.node_id, meta=meta, disk=disk, clock=context.clock)
     outbox = OutboxWorker(meta=meta, clock=context.clock, room=budget)
-    _ = tasks.spawn(outbox.export(), name="outbox gauges")
+    _ = tasks.spawn(outbox.export_metrics(), name="outbox gauges")
     sender = NotifyWorker(
         meta=meta,
         clock=context.clock,

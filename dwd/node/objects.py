@@ -28,7 +28,7 @@ from dwd.objects.tiering.remote_tiers import RemoteTiers
 from dwd.objects.upload_budgets import DEFAULT_PARTIAL_BYTES, PARTIAL_BLOCKS
 from dwd.objects.vault.logins import SharedLogins
 from dwd.runtime.tasks import Tasks
-from dwd.runtime.threads import started_pool
+from dwd.runtime.threads import start_thread_pool
 
 HASH_THREADS = 2
 _log = structlog.get_logger("dwd.node")
@@ -63,7 +63,7 @@ async def open_objects(process: ProcessContext, meta: MetaClient, store: Erasure
     """Opens the context of this node's object API. Requests and jobs share its memory budgets."""
     limit_upload_memory(process.settings)
     get_token = SharedLogins(meta, process.keyring, process.clock).get_token
-    hashing = started_pool(HASH_THREADS, "dwd-hash")
+    hashing = start_thread_pool(HASH_THREADS, "dwd-hash")
     try:
         async with Tasks("objects", _log_read_ahead_failure) as tasks:
             yield (

@@ -38,7 +38,7 @@ class Disk:
 
 
 @asynccontextmanager
-async def straight(_own: NodeId, directory: Directory) -> AsyncIterator[Directory]:
+async def dial_directly(_own: NodeId, directory: Directory) -> AsyncIterator[Directory]:
     """Yields the directory unchanged, so that every node is dialed directly."""
     yield directory
 
@@ -52,7 +52,7 @@ class Ports:
 
     disk: Disk = field(default_factory=lambda: Disk(files=OsFiles()))
     clock: Clock = field(default_factory=SystemClock)
-    ways: Ways = straight
+    ways: Ways = dial_directly
     detour: Detour | None = None
     """Redirects bulk connections, as `ways` does for gRPC."""
     fragments: Callable[[Clock], LocalFragments] = LocalFragments

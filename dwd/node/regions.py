@@ -17,7 +17,7 @@ from dwd.base.clock import Rng
 from dwd.base.errors import Unavailable
 from dwd.base.ids import ClusterId
 from dwd.base.regions import Federation
-from dwd.features.audit.retention.anchors.region import hold_roots_of_others
+from dwd.features.audit.retention.anchors.region import serve_anchor_requests
 from dwd.meta.core.control.state import Part
 from dwd.meta.jobs.store import JobStore
 from dwd.net.keys.keyring import Keyring
@@ -32,7 +32,7 @@ from dwd.regions.accounts.sender import AccountSender
 from dwd.regions.conflicts.worker import OPEN, Resolver
 from dwd.regions.failover.auto_failover import AutoFailover
 from dwd.regions.failover.context import FailoverContext
-from dwd.regions.failover.isolation import Isolation, when_cut_off
+from dwd.regions.failover.isolation import Isolation, get_isolation_policy
 from dwd.regions.failover.readiness import ReadinessMonitor
 from dwd.regions.failover.region_prober import RegionProber
 from dwd.regions.failover.write_gate import WriteGate
@@ -124,7 +124,7 @@ class NodeRegions:
         failover = FailoverContext(
             meta=meta, paxos=paxos, gate=gate, prober=prober, anti_entropy=anti_entropy, clock=clock
         )
-        self._readiness = ReadinessMonitor(meta=meta, links=links, read_matrix=failover.matrix, clock=clock)
+        self._readiness = ReadinessMonitor(meta=meta, links=links, read_matrix=failover.read_health_matrix, clock=clock)
         self.context = RegionContext(
             links=links,
             objects=objects,
@@ -160,19 +160,19 @@ class NodeRegions:
             watermarks=self._watermarks,
             accounts=self._account_receiver,
             anti_entropy=self.context.anti_entropy,
-            learn_pacts=self.context.strong.learn_pacts,
+            learn_pacts=self.context.strong.sync_strong_configs,
             clock=clock,
         )
         self._seeded = SeedWatch(meta=meta, links=current, clock=clock)
         objects.regions.lenders = ReadThroughClient(objects, links)
         self._isolation = objects.regions.lease = Isolation(meta.view, clock)
         usage = RemoteUsage(meta=meta, links=links, clock=clock)
-        objects.quotas.abroad, objects.regions.copies = usage.abroad, usage
+        objects.quotas.abroad, objects.regions.copies = usage.read_remote_usage, usage
         objects.regions.disks = self.context.failover.gate
         objects.regions.uploads = UploadLister(meta=meta, links=current, clock=clock)
         ReadThroughServer(objects, sender.replicator).serve(current)
         CopyCheck(objects).serve(current)
-        hold_roots_of_others(links, meta, clock)
+        serve_anchor_requests(links, meta, clock)
         Receiver(objects, HorizonCheck(meta, purged, clock)).serve(purged)
         Levels(context=objects, links=current, sender=sender, lag=self.context.lag).serve()
 
@@ -208,12 +208,12 @@ class NodeRegions:
             sender.delegates = Delegates(node=node_context.identity.node_id, view=view, call=call, clock=objects.clock)
             serve_delegation(network.server, sender.send_for_leader)
             links.serve_applications(regions.context.enrolment.admit)
-            network.certificate.also_show(links)
-            stack.callback(view.watch(links.charter_changed, frozenset({Part.REGIONS})))
-            stack.enter_context(regions.context.lag.exported())
-            stack.enter_context(regions.context.failover.prober.exported())
+            network.certificate.add_listener(links)
+            stack.callback(view.watch(links.reload_federation, frozenset({Part.REGIONS})))
+            stack.enter_context(regions.context.lag.export_gauges())
+            stack.enter_context(regions.context.failover.prober.export_gauges())
             stack.callback(regions._readiness.export_gauge())
-            regions.context = replace(regions.context, knock=links.knock, address=lambda: regions._address)
+            regions.context = replace(regions.context, knock=links.probe_listener, address=lambda: regions._address)
             regions.listen = partial(regions._listen, links, listen)
             yield regions
 
@@ -251,7 +251,7 @@ class NodeRegions:
 
     def why_diverted(self, federation: Federation) -> str:
         """Returns why load balancers should send clients to another region, if they should."""
-        if when_cut_off(self._view, federation) is WhenCutOff.SERVE:
+        if get_isolation_policy(self._view, federation) is WhenCutOff.SERVE:
             return ""
         return self._isolation.why_diverted(federation) or self._watermarks.why_unconfirmed()
 
@@ -293,15 +293,15 @@ class NodeRegions:
             self._workers.add(worker, pace=PACE_FULL)
         self._workers.add(context.anti_entropy)
         self._workers.add(self._seeded, pace=PACE_FULL)
-        view.watch(self._seeded.control_changed, frozenset({Part.BUCKETS, Part.REGIONS}))
+        view.watch(self._seeded.invalidate, frozenset({Part.BUCKETS, Part.REGIONS}))
         view.watch(partial(self._workers.wake, WriteGate.name), frozenset({Part.REGIONS}))
         view.watch(partial(self._workers.wake, AutoFailover.name), frozenset({Part.REGIONS}))
-        view.watch(context.accounts.accounts_changed, frozenset({Part.ACCOUNTS, Part.REGIONS}))
-        view.watch(self._resolver.control_changed, frozenset({Part.BUCKETS, Part.REGIONS, Part.REMOTES}))
+        view.watch(context.accounts.on_accounts_changed, frozenset({Part.ACCOUNTS, Part.REGIONS}))
+        view.watch(self._resolver.on_control_changed, frozenset({Part.BUCKETS, Part.REGIONS, Part.REMOTES}))
         view.watch(partial(self._workers.wake, self._account_receiver.name), frozenset({Part.ACCOUNTS}))
         view.watch(partial(self._workers.wake, RollbackWatch.name), frozenset({Part.ACCOUNTS}))
-        view.watch(context.lag.control_changed, frozenset({Part.BUCKETS, Part.REGIONS}))
-        view.watch(context.sender.control_changed, frozenset({Part.BUCKETS, Part.REGIONS, Part.TOPOLOGY}))
+        view.watch(context.lag.invalidate, frozenset({Part.BUCKETS, Part.REGIONS}))
+        view.watch(context.sender.invalidate, frozenset({Part.BUCKETS, Part.REGIONS, Part.TOPOLOGY}))
 
 
 def serve_strong(
@@ -329,7 +329,7 @@ def serve_strong(
         reading=reader,
         memory=recovery,
         watermarks=watermarks,
-        follow=gate.follow,
+        follow=gate.apply_config,
     )
     Voter(meta=meta, quorums=quorums, memory=recovery).serve()
     unused = UnusedVotes(meta, objects.clock)

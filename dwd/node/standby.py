@@ -14,7 +14,7 @@ from pathlib import Path
 
 from dwd.base.errors import DwError
 from dwd.base.exits import Exit, exit_code, report
-from dwd.runtime.importing import importing
+from dwd.runtime.importing import speed_up_imports
 from dwd.runtime.processes import die_with_parent
 
 
@@ -31,7 +31,7 @@ def stand_by() -> None:
 
 def _run_first_series(config: Path | None) -> int:
     """Does what `dwd run --standby` does in later releases."""
-    with importing():
+    with speed_up_imports():
         from dwd.config.load import load  # type: ignore[import-not-found]  # the path in 1.0, which runs this
         from dwd.node.main import run_daemon
 

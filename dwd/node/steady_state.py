@@ -30,7 +30,7 @@ class SteadyState:
         self._unwatch: dict[GroupId, Callable[[], None]] = {}
         self._steady_topology: Topology | None = None
 
-    def holds(self) -> bool:
+    def is_steady(self) -> bool:
         """Returns whether the cluster is steady. Raises Unavailable without a replica of the control group."""
         topology = self._view.topology()
         if topology is not self._steady_topology and not _is_steady(topology):
@@ -45,12 +45,12 @@ class SteadyState:
                 self._unwatch.pop(group)()
             else:
                 self._unwatch[group] = host.watch(group, lambda *_: changes.notify())
-        if not hears_leader(host) or host.full() is not None:
+        if not has_leader_contact(host) or host.full() is not None:
             return False
         return all(host.leader_node(group) and (host.hibernates(group) or not host.missing(group)) for group in groups)
 
 
-def hears_leader(host: HostView) -> bool:
+def has_leader_contact(host: HostView) -> bool:
     """Returns whether this node is in contact with the control group's leader."""
     leader = host.leader_node(CONTROL_GROUP)
     return leader != 0 and host.last_contact(leader) <= LEADER_SILENCE_SECONDS

@@ -19,7 +19,7 @@ from dwd.node.device_processes.host import ProcessHost
 from dwd.node.processes.build import build_on_disk
 from dwd.raft.log.store import RaftLog, RaftLogOptions
 from dwd.runtime.tasks import Tasks
-from dwd.runtime.threads import started_pool
+from dwd.runtime.threads import start_thread_pool
 
 
 @frozen
@@ -84,6 +84,6 @@ async def _make_device_host(node_context: NodeContext) -> DeviceHost | ProcessHo
 
 def _start_device_pool(stack: ExitStack, count: int) -> ThreadPoolExecutor:
     """Starts one device's threads. Shutdown does not wait for them, because they may hang with their disk."""
-    pool = started_pool(count, "dwd-device")
+    pool = start_thread_pool(count, "dwd-device")
     stack.callback(pool.shutdown, wait=False)
     return pool

@@ -45,7 +45,7 @@ def survival_context(
     state = ListenerState(node_context.identity.node_id, meta.view.topology_or_none)
 
     def follow() -> None:
-        metadata.host.stand_back(wanted=state.admission() is not Admission.OPEN)
+        metadata.host.avoid_leadership(wanted=state.admission() is not Admission.OPEN)
 
     meta.view.watch(follow)
     follow()

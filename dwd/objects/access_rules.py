@@ -12,7 +12,7 @@ from dwd.objects.access.policy import Policy, Statement
 from dwd.objects.access.principals import ANONYMOUS
 from dwd.objects.access.stored_format import KINDS, POLICY, bucket_rules
 from dwd.objects.settings import MINIO_COMPATIBLE
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 REMEMBERED_MAX = 1_000
 """The most buckets in the cache. A full cache is cleared."""
@@ -50,7 +50,7 @@ class Rules:
             and _has_same_access(cached[1], documents)
         ):
             return cached[2]
-        rules = await in_turns(bucket_rules(row.name, row.owner, documents))
+        rules = await run_in_steps(bucket_rules(row.name, row.owner, documents))
         if as_minio and rules.policy is not None:
             rules = replace(rules, policy=Policy(tuple(map(_limit_to_unsigned, rules.policy.statements))))
         if len(self._known) >= REMEMBERED_MAX:

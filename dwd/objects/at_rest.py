@@ -83,9 +83,9 @@ class ObjectKeys:
         try:
             return self._buckets.open(row.name, row.sealed_key)
         except VersionRefused as error:
-            raise keyring_behind() from error
+            raise stale_keyring_error() from error
 
-    def named(self, name: str) -> WrappingKey:
+    def named_key(self, name: str) -> WrappingKey:
         """Returns a named key. A key in Vault raises Unavailable unless it is cached, so call `load` first if possible.
 
         Raises NotFound objects.no_such_named_key, PermissionDenied objects.named_key_disabled, or the errors of
@@ -107,7 +107,7 @@ class ObjectKeys:
                 raise Unavailable(KMS_UNAVAILABLE, f"named key {name} is in Vault")
             return self.vault.get(name, row.sealed_key)
         except VersionRefused as error:
-            raise keyring_behind() from error
+            raise stale_keyring_error() from error
 
     async def load(self, name: str) -> None:
         """Fetches a named key if it is in Vault and not cached. `named` reports every failure."""
@@ -117,7 +117,7 @@ class ObjectKeys:
                 await self.vault.load(name, row.sealed_key)
 
 
-def keyring_behind() -> Unavailable:
+def stale_keyring_error() -> Unavailable:
     return Unavailable(
         "objects.keyring_behind", "this node has not received the latest keys yet", hint="retry in a few seconds"
     )
@@ -156,7 +156,7 @@ def object_encryption(sealing: bytes) -> Encryption:
     return Encryption(mode=_MODES[envelope.scheme], named_key=envelope.name)
 
 
-def owner_of(bucket: str, key: str) -> bytes:
+def encryption_context(bucket: str, key: str) -> bytes:
     """Returns the encryption context that binds inline data and data keys to the object's name."""
     return bucket.encode() + b"\0" + key.encode()
 
@@ -190,14 +190,14 @@ class Protection:
             packer = Packer(level=self.level, cipher=stream_cipher(self._key(), b"") if own_key else None)
             packed = packer.pack(plain, 0)
             packing, data = packed.packing, packed.data
-        sealed = self.keys.bucket(self.row).inline.seal(data, context=owner_of(self.row.name, self.key))
+        sealed = self.keys.bucket(self.row).inline.seal(data, context=encryption_context(self.row.name, self.key))
         return sealed, self._envelope(packing, self._key() if own_key else b"")
 
     def seal(self, inline: Buffer | None) -> tuple[bytes | None, bytes]:
         """Returns an object's encrypted inline data and key envelope. The data is None for an object in blocks."""
-        return (None, self.sealing()) if inline is None else self.seal_inline(inline)
+        return (None, self.key_envelope()) if inline is None else self.seal_inline(inline)
 
-    def sealing(self) -> bytes:
+    def key_envelope(self) -> bytes:
         """Returns the key envelope for an upload, or for an object stored in blocks."""
         return self._envelope(0, b"" if self.scheme is Scheme.NONE else self._key())
 
@@ -223,11 +223,11 @@ class Protection:
         box = b""
         if data_key:
             wrapping = self.wrapping or self.keys.bucket(self.row)
-            box = wrapping.wrap(data_key, owner_of(self.row.name, self.key))
+            box = wrapping.wrap(data_key, encryption_context(self.row.name, self.key))
         return encode_key_envelope(KeyEnvelope(scheme=self.scheme, inline_packing=packing, name=self.name, box=box))
 
 
-def protect(
+def choose_protection(
     keys: ObjectKeys, row: BucketRow, key: str, wanted: Encryption | None, headers: ObjectHeaders
 ) -> Protection:
     """Returns the settings for a new object, using the requested encryption or else the bucket's default.
@@ -243,20 +243,20 @@ def protect(
             chosen = replace(chosen, named_key=row.at_rest.named_key)
         if not chosen.named_key:
             raise InvalidArgument("objects.named_key_needed", "aws:kms requires a named key of this cluster.")
-        wrapping = keys.named(chosen.named_key)
+        wrapping = keys.named_key(chosen.named_key)
     return Protection(
         keys=keys,
         row=row,
         key=key,
         scheme=_SCHEMES[chosen.mode],
-        level=packing_level(row, headers),
+        level=choose_compression_level(row, headers),
         name=chosen.named_key,
         asked=wanted is not None,
         wrapping=wrapping,
     )
 
 
-def packing_level(row: BucketRow, headers: ObjectHeaders) -> int:
+def choose_compression_level(row: BucketRow, headers: ObjectHeaders) -> int:
     """Returns the object's compression level, or 0 if its headers show that it is already compressed."""
     packed = is_packed_type(headers.content_type, headers.system.get("content-encoding", ""))
     return 0 if packed else row.at_rest.compression
@@ -302,7 +302,9 @@ class Unsealer:
             return Packer(level=level, cipher=None) if level else None
         return Packer(level=level, cipher=self._get_cipher(salt))
 
-    def block(self, *, packing: int, length: int, plain_length: int, position: int, salt: bytes) -> PackedBlock | None:
+    def block_decoder(
+        self, *, packing: int, length: int, plain_length: int, position: int, salt: bytes
+    ) -> PackedBlock | None:
         """Returns a block's decoder, or None if it is stored unchanged. Raises Corrupt or VersionRefused."""
         if not packing and self._envelope.scheme is Scheme.NONE:
             return None
@@ -311,7 +313,7 @@ class Unsealer:
 
     def open_inline(self, sealed: bytes, size: int) -> Buffer:
         """Decrypts and decompresses an inline object. Raises Corrupt or VersionRefused."""
-        data = self._keys.bucket(self._row).inline.open(sealed, context=owner_of(self._row.name, self._key))
+        data = self._keys.bucket(self._row).inline.open(sealed, context=encryption_context(self._row.name, self._key))
         packing = self._envelope.inline_packing
         if not packing:
             return data
@@ -319,21 +321,21 @@ class Unsealer:
         packed = PackedBlock(packing=packing, length=len(data), plain_length=size, position=0, cipher=cipher)
         return packed.unpack(data, 0, size, None)
 
-    def sealing_for(self, key: str) -> bytes:
+    def key_envelope_for(self, key: str) -> bytes:
         """Returns the key envelope for a copy at `key` in the same bucket, which shares this object's blocks."""
         if not self._data_key:
             return encode_key_envelope(self._envelope)
-        box = self._get_wrapping_key(b"").wrap(self._data_key, owner_of(self._row.name, key))
+        box = self._get_wrapping_key(b"").wrap(self._data_key, encryption_context(self._row.name, key))
         return encode_key_envelope(replace(self._envelope, box=box))
 
     def _get_wrapping_key(self, customer: bytes) -> WrappingKey:
         if self._envelope.scheme is Scheme.CUSTOMER:
             return customer_key(customer)
-        return self._keys.named(self._envelope.name) if self._envelope.name else self._keys.bucket(self._row)
+        return self._keys.named_key(self._envelope.name) if self._envelope.name else self._keys.bucket(self._row)
 
     def _unwrap(self, customer: bytes, box: bytes) -> bytes:
         try:
-            return self._get_wrapping_key(customer).unwrap(box, owner_of(self._row.name, self._key))
+            return self._get_wrapping_key(customer).unwrap(box, encryption_context(self._row.name, self._key))
         except Corrupt:
             if not customer:
                 raise

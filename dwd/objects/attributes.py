@@ -5,12 +5,12 @@ from __future__ import annotations
 from dwd.meta.core.shard.queries import GetObjectParts, ObjectAnswer
 from dwd.objects.access.actions import Action
 from dwd.objects.at_rest import check_customer_key
-from dwd.objects.authorisation import visit
-from dwd.objects.consistency import look
+from dwd.objects.authorisation import load_bucket_access
+from dwd.objects.consistency import read_at_consistency_level
 from dwd.objects.context import Context, object_info
 from dwd.objects.core.checksums import parse_checksum
 from dwd.objects.values import Attributes, Caller, PartFacts
-from dwd.objects.version_ids import wanted_version
+from dwd.objects.version_ids import resolve_requested_version
 
 
 async def attributes(
@@ -29,13 +29,13 @@ async def attributes(
 
     The caller must be allowed to read both the object and its attributes.
     """
-    access = await visit(context, caller, bucket, deadline=deadline)
-    version_id = await wanted_version(context, access.row, key, version, deadline=deadline)
+    access = await load_bucket_access(context, caller, bucket, deadline=deadline)
+    version_id = await resolve_requested_version(context, access.row, key, version, deadline=deadline)
     query = GetObjectParts(bucket=bucket, key=key, version=version_id, after=after, limit=limit)
-    answer = await look(context, access, key, query.version, query, deadline=deadline)
+    answer = await read_at_consistency_level(context, access, key, query.version, query, deadline=deadline)
     object_answer = ObjectAnswer(object=answer.object)
-    row = access.found(Action.GET_OBJECT, key, object_answer, version=version)
-    access.found(Action.GET_OBJECT_ATTRIBUTES, key, object_answer, version=version)
+    row = access.authorize_object(Action.GET_OBJECT, key, object_answer, version=version)
+    access.authorize_object(Action.GET_OBJECT_ATTRIBUTES, key, object_answer, version=version)
     if customer_key or row.sealing:
         check_customer_key(context.keys, access.row, key, row.sealing, customer_key)
     parts = (

@@ -72,7 +72,7 @@ class BucketAccess:
         elif not self.decide(Action.PUT_OBJECT, key).allowed:
             self._enforce(action, key)
 
-    def found(
+    def authorize_object(
         self, action: Action, key: str, answer: ObjectAnswer, *, version: str = "", said: Said = NOTHING_SAID
     ) -> ObjectRow:
         """Authorizes the action on the object in `answer`, and returns its row.
@@ -92,7 +92,7 @@ class BucketAccess:
 
     def allows_all(self, action: Action, prefix: str, *, exact: bool) -> bool:
         """Returns whether the action is allowed on every object under `prefix`, or on that key if `exact`."""
-        request = request_of(self.caller, action, self.row.name, prefix, owner=self.row.owner)
+        request = build_access_request(self.caller, action, self.row.name, prefix, owner=self.row.owner)
         return self.rules is None or allows_all(request, self.rules, exact=exact)
 
     def list_policies(self) -> list[Policy]:
@@ -135,7 +135,7 @@ class BucketAccess:
             object_rules = decode_object(headers.access, self.row.owner)
             object_rules = replace(object_rules, owner=initiator) if initiator else object_rules
             tags = headers.tags
-        request = request_of(
+        request = build_access_request(
             self.caller, action, self.row.name, key, owner=self.row.owner, said=said, found=object_rules, tags=tags
         )
         return decide(request, self.rules)
@@ -153,7 +153,7 @@ class BucketAccess:
         require_allowed(action, self.decide(action, key, headers, initiator=initiator, version=version, said=said))
 
 
-def request_of(
+def build_access_request(
     caller: Caller,
     action: Action,
     bucket: str,
@@ -186,7 +186,7 @@ def require_allowed(action: Action, decision: Decision) -> None:
         raise PermissionDenied("objects.access_denied", f"{action.label}: {decision}")
 
 
-async def visit(
+async def load_bucket_access(
     context: Context, caller: Caller, bucket: str, *, source: bool = False, deadline: float
 ) -> BucketAccess:
     """Loads the bucket and the rules for authorizing the caller. `source` marks the source bucket of a copy.
@@ -219,10 +219,10 @@ def require_expected_owner(caller: Caller, row: BucketRow, header: str = EXPECTE
         raise PermissionDenied("objects.access_denied", f"the owner of bucket {row.name} is not the expected owner")
 
 
-async def bucket_for(
+async def authorize_bucket(
     context: Context, caller: Caller, action: Action, bucket: str, key: str | None = None, *, deadline: float
 ) -> BucketRow:
-    """Authorizes the action and returns the bucket's row. Raises as `visit` and `BucketAccess.require` do."""
-    access = await visit(context, caller, bucket, deadline=deadline)
+    """Authorizes the action and returns the bucket's row. Raises as `load_bucket_access` and `BucketAccess.require` do."""
+    access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     access.require(action, key)
     return access.row

@@ -14,10 +14,10 @@ from dwd.meta.core.control.iam.entities import VERSION, Entity
 from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import Reason
-from dwd.objects.access.document import names_sessions, read_policy
+from dwd.objects.access.document import mentions_sessions, read_policy
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.policy import Policy
-from dwd.objects.access.policy_errors import PolicyRule, malformed
+from dwd.objects.access.policy_errors import PolicyRule, policy_error
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.public import PublicAccessBlock, is_public_policy
 from dwd.objects.access.stored_format import (
@@ -26,18 +26,18 @@ from dwd.objects.access.stored_format import (
     OWNERSHIP,
     POLICY,
     REMOVED,
+    encode_access_block,
     encode_acl,
-    encode_block,
-    stored_block,
+    read_public_access_block,
     stored_ownership,
 )
 from dwd.objects.access_port import OwnedAcl
-from dwd.objects.authorisation import bucket_for, require_expected_owner, visit
+from dwd.objects.authorisation import authorize_bucket, load_bucket_access, require_expected_owner
 from dwd.objects.context import Context, bucket_row
-from dwd.objects.documents import keep_document, require_known
-from dwd.objects.grantees import blocked, is_user, list_wanted
+from dwd.objects.documents import require_control_version, store_document
+from dwd.objects.grantees import is_user, public_blocked_error, resolve_requested_acl
 from dwd.objects.values import Caller
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 
 async def policy(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bytes:
@@ -52,19 +52,19 @@ async def set_policy(
     context: Context, caller: Caller, bucket: str, document: bytes, *, may_unblock: bool = False, deadline: float
 ) -> None:
     await _require_policy_access(context, caller, bucket, Action.PUT_BUCKET_POLICY, deadline=deadline)
-    parsed_policy = await in_turns(read_policy(document, bucket))
+    parsed_policy = await run_in_steps(read_policy(document, bucket))
     await _require_users(context, parsed_policy, deadline=deadline)
-    if names_sessions(document):
-        require_known(context, VERSION)
-    block = stored_block(context.rules.documents(bucket))
+    if mentions_sessions(document):
+        require_control_version(context, VERSION)
+    block = read_public_access_block(context.rules.documents(bucket))
     lifted = b""
     if block is not None and block.block_public_policy and is_public_policy(parsed_policy):
         if not (may_unblock and await _can_unblock(context, caller, bucket, deadline=deadline)):
-            raise blocked("policies", "BlockPublicPolicy")
-        lifted = encode_block(replace(block, block_public_policy=False, restrict_public_buckets=False))
-    await keep_document(context, bucket, POLICY, document, deadline=deadline)
+            raise public_blocked_error("policies", "BlockPublicPolicy")
+        lifted = encode_access_block(replace(block, block_public_policy=False, restrict_public_buckets=False))
+    await store_document(context, bucket, POLICY, document, deadline=deadline)
     if lifted:  # last, so that a failure never exposes the previous policy
-        await keep_document(context, bucket, BLOCK, lifted, replaces=b"", deadline=deadline)
+        await store_document(context, bucket, BLOCK, lifted, replaces=b"", deadline=deadline)
 
 
 async def _can_unblock(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bool:
@@ -76,19 +76,19 @@ async def _can_unblock(context: Context, caller: Caller, bucket: str, *, deadlin
         return False
     if frameworks_of(context.meta.view.topology(), bucket):
         return False
-    access = await visit(context, caller, bucket, deadline=deadline)
+    access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     reason = access.decide(Action.PUT_BUCKET_PUBLIC_ACCESS_BLOCK, None).reason
     return reason not in {Reason.IDENTITY_DENIES, Reason.POLICY_DENIES}
 
 
 async def remove_policy(context: Context, caller: Caller, bucket: str, *, deadline: float) -> None:
     await _require_policy_access(context, caller, bucket, Action.DELETE_BUCKET_POLICY, deadline=deadline)
-    await keep_document(context, bucket, POLICY, b"", deadline=deadline)
+    await store_document(context, bucket, POLICY, b"", deadline=deadline)
 
 
-async def is_open(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bool:
+async def is_bucket_public(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bool:
     """Returns whether the bucket's policy or ACL makes it public."""
-    row = await bucket_for(context, caller, Action.GET_BUCKET_POLICY_STATUS, bucket, deadline=deadline)
+    row = await authorize_bucket(context, caller, Action.GET_BUCKET_POLICY_STATUS, bucket, deadline=deadline)
     rules = await context.rules.of(row)
     acl_is_public = (
         rules.ownership is not Ownership.ENFORCED and not rules.block.ignore_public_acls and is_public(rules.acl)
@@ -97,21 +97,21 @@ async def is_open(context: Context, caller: Caller, bucket: str, *, deadline: fl
 
 
 async def acl(context: Context, caller: Caller, bucket: str, *, deadline: float) -> OwnedAcl:
-    row = await bucket_for(context, caller, Action.GET_BUCKET_ACL, bucket, deadline=deadline)
+    row = await authorize_bucket(context, caller, Action.GET_BUCKET_ACL, bucket, deadline=deadline)
     rules = await context.rules.of(row)
     return OwnedAcl(owner=rules.owner, acl=rules.acl)
 
 
 async def set_acl(context: Context, caller: Caller, bucket: str, wish: AclSpec, *, deadline: float) -> None:
-    row = await bucket_for(context, caller, Action.PUT_BUCKET_ACL, bucket, deadline=deadline)
+    row = await authorize_bucket(context, caller, Action.PUT_BUCKET_ACL, bucket, deadline=deadline)
     owner = row.owner
-    new_acl = await list_wanted(context, await context.rules.of(row), wish, owner, deadline=deadline)
+    new_acl = await resolve_requested_acl(context, await context.rules.of(row), wish, owner, deadline=deadline)
     private = new_acl == canned_acl(Canned.PRIVATE, owner, owner)
-    await keep_document(context, bucket, ACL, b"" if private else encode_acl(new_acl), deadline=deadline)
+    await store_document(context, bucket, ACL, b"" if private else encode_acl(new_acl), deadline=deadline)
 
 
 async def ownership(context: Context, caller: Caller, bucket: str, *, deadline: float) -> Ownership:
-    await bucket_for(context, caller, Action.GET_BUCKET_OWNERSHIP_CONTROLS, bucket, deadline=deadline)
+    await authorize_bucket(context, caller, Action.GET_BUCKET_OWNERSHIP_CONTROLS, bucket, deadline=deadline)
     stored = stored_ownership(context.rules.documents(bucket))
     if stored is None:
         raise NotFound("objects.no_ownership", "The bucket ownership controls were not found", bucket=bucket)
@@ -121,7 +121,7 @@ async def ownership(context: Context, caller: Caller, bucket: str, *, deadline: 
 async def set_ownership(
     context: Context, caller: Caller, bucket: str, wanted: Ownership | None, *, deadline: float
 ) -> None:
-    await bucket_for(context, caller, Action.PUT_BUCKET_OWNERSHIP_CONTROLS, bucket, deadline=deadline)
+    await authorize_bucket(context, caller, Action.PUT_BUCKET_OWNERSHIP_CONTROLS, bucket, deadline=deadline)
     if wanted is Ownership.ENFORCED and ACL in context.rules.documents(bucket):
         raise InvalidArgument(
             "objects.acl_in_the_way",
@@ -129,12 +129,12 @@ async def set_ownership(
             hint="make the bucket's ACL private first",
         )
     document = REMOVED if wanted is None else b"" if wanted is Ownership.ENFORCED else wanted.value.encode()
-    await keep_document(context, bucket, OWNERSHIP, document, deadline=deadline)
+    await store_document(context, bucket, OWNERSHIP, document, deadline=deadline)
 
 
 async def public_access_block(context: Context, caller: Caller, bucket: str, *, deadline: float) -> PublicAccessBlock:
-    await bucket_for(context, caller, Action.GET_BUCKET_PUBLIC_ACCESS_BLOCK, bucket, deadline=deadline)
-    stored = stored_block(context.rules.documents(bucket))
+    await authorize_bucket(context, caller, Action.GET_BUCKET_PUBLIC_ACCESS_BLOCK, bucket, deadline=deadline)
+    stored = read_public_access_block(context.rules.documents(bucket))
     if stored is None:
         raise NotFound(
             "objects.no_public_access_block", "The public access block configuration was not found", bucket=bucket
@@ -145,9 +145,9 @@ async def public_access_block(context: Context, caller: Caller, bucket: str, *, 
 async def set_public_access_block(
     context: Context, caller: Caller, bucket: str, wanted: PublicAccessBlock | None, *, deadline: float
 ) -> None:
-    await bucket_for(context, caller, Action.PUT_BUCKET_PUBLIC_ACCESS_BLOCK, bucket, deadline=deadline)
-    document = REMOVED if wanted is None else encode_block(wanted)
-    await keep_document(context, bucket, BLOCK, document, deadline=deadline)
+    await authorize_bucket(context, caller, Action.PUT_BUCKET_PUBLIC_ACCESS_BLOCK, bucket, deadline=deadline)
+    document = REMOVED if wanted is None else encode_access_block(wanted)
+    await store_document(context, bucket, BLOCK, document, deadline=deadline)
 
 
 async def _require_policy_access(
@@ -160,7 +160,7 @@ async def _require_policy_access(
     row = await bucket_row(context, bucket, deadline=deadline)
     require_expected_owner(caller, row)
     if caller.rights is not None or not (caller.admin or caller.user == row.owner):
-        await bucket_for(context, caller, action, bucket, deadline=deadline)
+        await authorize_bucket(context, caller, action, bucket, deadline=deadline)
 
 
 async def _require_users(context: Context, parsed_policy: Policy, *, deadline: float) -> None:
@@ -173,7 +173,7 @@ async def _require_users(context: Context, parsed_policy: Policy, *, deadline: f
     for name in sorted(named):
         is_role = name.startswith(ROLE) and context.meta.view.iam(Entity.ROLE, name.removeprefix(ROLE))
         if not is_role and not await is_user(context, name, deadline=deadline):
-            raise malformed(
+            raise policy_error(
                 PolicyRule.PRINCIPAL,
                 "Invalid principal in policy",
                 hint="specify an existing user or role",

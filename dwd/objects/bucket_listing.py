@@ -12,7 +12,7 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import BucketRules, Reason, decide, decide_on_cluster
 from dwd.objects.access.stored_format import ACL, POLICY
-from dwd.objects.authorisation import add_node_facts, request_of, require_allowed
+from dwd.objects.authorisation import add_node_facts, build_access_request, require_allowed
 from dwd.objects.context import Context, bucket_info, require_member
 from dwd.objects.values import BucketInfo, Caller
 
@@ -33,10 +33,10 @@ async def buckets(context: Context, caller: Caller, *, deadline: float) -> tuple
     if caller.user:
         require_member(context)
     caller = add_node_facts(context, caller)
-    request = request_of(caller, Action.LIST_ALL_MY_BUCKETS, "")
+    request = build_access_request(caller, Action.LIST_ALL_MY_BUCKETS, "")
     if (decision := decide_on_cluster(request)).reason is Reason.IDENTITY_DENIES:
         require_allowed(request.action, decision)
-    explicit_allow = caller.rights and caller.rights.attached.permission(
+    explicit_allow = caller.rights and caller.rights.attached.find_allow(
         request.action, request.principal, "", request.context
     )
     view, sees_all = context.meta.view, decision.allowed and (caller.admin or explicit_allow)
@@ -84,7 +84,9 @@ async def _is_shown(context: Context, caller: Caller, row: BucketRow) -> bool:
     )
 
     def may(who: Caller, action: Action, by: BucketRules) -> bool:
-        return decide(request_of(who, action, row.name, owner=row.owner, said={"s3:prefix": ("",)}), by).allowed
+        return decide(
+            build_access_request(who, action, row.name, owner=row.owner, said={"s3:prefix": ("",)}), by
+        ).allowed
 
     return any(
         may(caller, action, rules) and (not may(any_user, action, rules) or may(caller, action, private))

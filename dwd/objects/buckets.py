@@ -13,14 +13,14 @@ from dataclasses import replace
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.policy import AUTO, Policy
-from dwd.base.strong_buckets import not_offered
+from dwd.base.strong_buckets import strong_unsupported_error
 from dwd.blocks.placement.goals import GOAL
 from dwd.blocks.placement.settings import DEFAULT_PROFILE
 from dwd.meta.core.control.commands import CreateBucket, CreateUser, SetUserState
 from dwd.meta.core.control.iam.entities import MINIO_USER, NO_NEW_BUCKETS, STS_USER, Entity
 from dwd.meta.core.control.rows import AtRest, BucketRow, Standing
 from dwd.meta.core.receipt import Receipt
-from dwd.net.middleware.current import changed
+from dwd.net.middleware.current import record_audit_change
 from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import BucketRules, decide, decide_on_cluster
@@ -31,19 +31,19 @@ from dwd.objects.access.stored_format import ACL, BLOCK, OWNERSHIP, REMOVED, enc
 from dwd.objects.at_rest import at_rest_of, encryption_of
 from dwd.objects.authorisation import (
     add_node_facts,
-    bucket_for,
-    request_of,
+    authorize_bucket,
+    build_access_request,
+    load_bucket_access,
     require_allowed,
     require_expected_owner,
-    visit,
 )
 from dwd.objects.context import Context, bucket_info, bucket_row, fresh_bucket
 from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, OPTIONS_VERSION, EncryptionOptions, encode_options
 from dwd.objects.core.names import NEW_BUCKET_NAME
-from dwd.objects.documents import keep_document, kept_document, require_known
+from dwd.objects.documents import read_document, require_control_version, store_document
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
-from dwd.objects.grantees import list_wanted
-from dwd.objects.new_objects import grants_more
+from dwd.objects.grantees import resolve_requested_acl
+from dwd.objects.new_objects import grants_to_others
 from dwd.objects.settings import CLASSIC_BUCKETS, DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
 from dwd.objects.values import ANY_POLICY, BucketInfo, Caller
 
@@ -67,14 +67,16 @@ async def create_bucket(
     if not caller.user:
         raise PermissionDenied("objects.access_denied", "anonymous requests cannot create buckets")
     caller = add_node_facts(context, caller)
-    require_allowed(Action.CREATE_BUCKET, decide_on_cluster(request_of(caller, Action.CREATE_BUCKET, bucket)))
+    require_allowed(Action.CREATE_BUCKET, decide_on_cluster(build_access_request(caller, Action.CREATE_BUCKET, bucket)))
     owner = _choose_owner(context, caller)
     extra_actions = {
-        Action.PUT_BUCKET_ACL: grants_more(acl, owner),
+        Action.PUT_BUCKET_ACL: grants_to_others(acl, owner),
         Action.PUT_BUCKET_OWNERSHIP_CONTROLS: ownership not in {None, Ownership.ENFORCED},
     }
     for action in (*then, *(extra for extra, is_needed in extra_actions.items() if is_needed)):
-        require_allowed(action, decide(request_of(caller, action, bucket, owner=owner), BucketRules(owner=owner)))
+        require_allowed(
+            action, decide(build_access_request(caller, action, bucket, owner=owner), BucketRules(owner=owner))
+        )
     await context.gate.await_open(deadline=deadline)
     NEW_BUCKET_NAME.check(bucket)
     documents = await access_documents(context, owner, ownership, acl, deadline=deadline)
@@ -98,7 +100,7 @@ async def create_bucket(
     )
     receipt = await _create(context, caller, command, deadline)
     for kind, document in documents.items():
-        await keep_document(context, bucket, kind, document, deadline=deadline)
+        await store_document(context, bucket, kind, document, deadline=deadline)
     return BucketInfo(
         name=bucket,
         owner=owner,
@@ -161,9 +163,9 @@ async def set_bucket_at_rest(
 
     Raises NotFound objects.no_such_bucket or objects.no_such_named_key, InvalidArgument, or PermissionDenied.
     """
-    await bucket_for(context, caller, Action.PUT_ENCRYPTION_CONFIGURATION, bucket, deadline=deadline)
+    await authorize_bucket(context, caller, Action.PUT_ENCRYPTION_CONFIGURATION, bucket, deadline=deadline)
     if options is not None and options.blocks_customer_keys:
-        require_known(context, OPTIONS_VERSION)
+        require_control_version(context, OPTIONS_VERSION)
     chosen = default_encryption(context) if to_default else encryption
     while True:  # retries until the deadline, so that a compression change never undoes an encryption change
         row = await fresh_bucket(context, bucket, deadline=deadline)
@@ -177,11 +179,11 @@ async def set_bucket_at_rest(
         except Conflict as error:
             if error.code != "meta.bucket_changed":
                 raise
-    changed("at-rest", _describe_at_rest(row.at_rest), _describe_at_rest(at_rest))
+    record_audit_change("at-rest", _describe_at_rest(row.at_rest), _describe_at_rest(at_rest))
     if options is not None and context.meta.version(CONTROL_GROUP) >= OPTIONS_VERSION:
         document = encode_options(options)
-        if document != await kept_document(context, row.name, ENCRYPTION_OPTIONS, deadline=deadline):
-            await keep_document(context, row.name, ENCRYPTION_OPTIONS, document, deadline=deadline)
+        if document != await read_document(context, row.name, ENCRYPTION_OPTIONS, deadline=deadline):
+            await store_document(context, row.name, ENCRYPTION_OPTIONS, document, deadline=deadline)
     return bucket_info(await fresh_bucket(context, row.name, deadline=deadline))
 
 
@@ -193,10 +195,10 @@ def _describe_at_rest(at_rest: AtRest) -> str:
 
 async def delete_bucket(context: Context, caller: Caller, bucket: str, *, deadline: float) -> None:
     """Deletes a bucket. Raises NotFound objects.no_such_bucket, Conflict objects.bucket_not_empty, PermissionDenied."""
-    row = await bucket_for(context, caller, Action.DELETE_BUCKET, bucket, deadline=deadline)
+    row = await authorize_bucket(context, caller, Action.DELETE_BUCKET, bucket, deadline=deadline)
     await context.gate.await_open(deadline=deadline)
-    if context.meta.view.pact(row.name):
-        raise not_offered(row.name, "deleting the bucket")
+    if context.meta.view.strong_config(row.name):
+        raise strong_unsupported_error(row.name, "deleting the bucket")
     await context.meta.delete_bucket(row.name, deadline=deadline)
 
 
@@ -223,11 +225,13 @@ async def bucket(
         row = await bucket_row(context, name, deadline=deadline)
         require_expected_owner(caller, row)
         return bucket_info(row)
-    return bucket_info(await bucket_for(context, caller, action, name, key, deadline=deadline))
+    return bucket_info(await authorize_bucket(context, caller, action, name, key, deadline=deadline))
 
 
 async def require_writable(context: Context, caller: Caller, name: str, prefix: str, *, deadline: float) -> None:
-    if not (await visit(context, caller, name, deadline=deadline)).allows_all(Action.PUT_OBJECT, prefix, exact=False):
+    if not (await load_bucket_access(context, caller, name, deadline=deadline)).allows_all(
+        Action.PUT_OBJECT, prefix, exact=False
+    ):
         raise PermissionDenied("objects.access_denied", f"s3:PutObject is not allowed on all of {name}/{prefix}*")
 
 
@@ -236,7 +240,7 @@ async def access_documents(
 ) -> dict[str, bytes]:
     """Returns a new bucket's access documents by kind. `wish` is the requested ACL.
 
-    Raises InvalidArgument objects.acl_in_the_way or objects.acl_blocked, or the errors of `list_wanted`.
+    Raises InvalidArgument objects.acl_in_the_way or objects.acl_blocked, or the errors of `resolve_requested_acl`.
     """
     classic = CLASSIC_BUCKETS.of(context.meta.view.topology())
     documents: dict[str, bytes] = {}
@@ -260,5 +264,5 @@ async def access_documents(
         )
     block = NOTHING_BLOCKED if classic else ALL_BLOCKED
     rules = BucketRules(owner=owner, ownership=ownership or Ownership.WRITER, block=block)
-    documents[ACL] = encode_acl(await list_wanted(context, rules, wish, owner, deadline=deadline))
+    documents[ACL] = encode_acl(await resolve_requested_acl(context, rules, wish, owner, deadline=deadline))
     return documents

@@ -9,7 +9,7 @@ from contextlib import aclosing
 from dataclasses import replace
 
 from dwd.base.ids import CONTROL_GROUP
-from dwd.objects.context import Context, upgrade_under_way
+from dwd.objects.context import Context, upgrade_pending_error
 from dwd.objects.core.checksums import NEWER_KINDS, NEWER_KINDS_VERSION
 from dwd.objects.core.hashers import new_hasher
 from dwd.objects.upload_port import Body
@@ -24,7 +24,7 @@ def with_checksum(context: Context, body: Body, kind: ChecksumKind | None) -> Bo
     return _HashedBody(context, body, kind)
 
 
-def storable(context: Context, checksum: Checksum | None) -> Checksum | None:
+def checksum_if_supported(context: Context, checksum: Checksum | None) -> Checksum | None:
     """Returns the checksum, or None if some node may not support its algorithm.
 
     The write then succeeds without a checksum, as in release 1.1.
@@ -32,7 +32,7 @@ def storable(context: Context, checksum: Checksum | None) -> Checksum | None:
     return checksum if checksum is not None and _is_known(context, checksum.kind) else None
 
 
-def without_unstorable(
+def drop_unsupported_checksums(
     context: Context, parts: tuple[CompletedPart, ...], claim: Claim
 ) -> tuple[tuple[CompletedPart, ...], Claim]:
     """Drops the checksums that could not be stored from a completion request. Release 1.1 ignores them too."""
@@ -42,13 +42,13 @@ def without_unstorable(
     cleaned = (
         replace(part, checksum=None) if part.checksum and part.checksum.kind in unknown else part for part in parts
     )
-    return tuple(cleaned), replace(claim, checksum=storable(context, claim.checksum))
+    return tuple(cleaned), replace(claim, checksum=checksum_if_supported(context, claim.checksum))
 
 
 def require_storable(context: Context, kind: ChecksumKind | None) -> None:
     """Raises Unavailable objects.upgrade_under_way if some node may not support the algorithm."""
     if kind is not None and not _is_known(context, kind):
-        raise upgrade_under_way()
+        raise upgrade_pending_error()
 
 
 def _is_known(context: Context, kind: ChecksumKind) -> bool:

@@ -12,7 +12,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from dwd.base.errors import PermissionDenied, Unavailable
-from dwd.base.formats.classification import UNCLASSIFIED, Classification, lowers
+from dwd.base.formats.classification import UNCLASSIFIED, Classification, is_downgrade
 from dwd.base.ids import stamp_ms
 from dwd.base.units import format_time
 from dwd.base.versions import Lock, LockMode
@@ -23,7 +23,7 @@ from dwd.objects.core.headers import decode_headers
 from dwd.objects.values import Caller, ObjectHeaders
 
 
-def changing(bucket: str) -> Unavailable:
+def rules_changed_error(bucket: str) -> Unavailable:
     return Unavailable(
         "objects.bucket_changing", f"the rules of bucket {bucket} were modified concurrently", hint="try again"
     )
@@ -33,7 +33,7 @@ def classification_of(view: ControlView, bucket: BucketRow) -> Classification:
     """Returns a classification at least as new as the bucket's row. Raises Unavailable if this node is behind."""
     local_row = view.bucket(bucket.name)
     if local_row is None or local_row.epoch < bucket.epoch:
-        raise changing(bucket.name)
+        raise rules_changed_error(bucket.name)
     return view.classification(bucket.name)
 
 
@@ -42,7 +42,7 @@ def retention_classes(view: ControlView, bucket: BucketRow) -> Classification:
     return classification_of(view, bucket) if bucket.object_lock else UNCLASSIFIED
 
 
-def retained(lock: Lock, until_unix_ms: int) -> Lock:
+def extend_retention(lock: Lock, until_unix_ms: int) -> Lock:
     """Extends the lock to `until_unix_ms` in compliance mode, unless it already lasts that long."""
     if until_unix_ms <= lock.until_unix_ms:
         return lock
@@ -51,10 +51,10 @@ def retained(lock: Lock, until_unix_ms: int) -> Lock:
 
 def with_class_lock(classification: Classification, version: ObjectRow) -> ObjectRow:
     """Returns the version with its lock extended as its data classes require. Shards know only its own lock."""
-    if version.marker or not classification.keeps:
+    if version.marker or not classification.has_retention_or_hold:
         return version
-    classes = classification.of(version.key, decode_headers(version.headers).tags)
-    lock = retained(version.lock, classification.kept_until(classes, stamp_ms(version.modified)))
+    classes = classification.classes_of(version.key, decode_headers(version.headers).tags)
+    lock = extend_retention(version.lock, classification.kept_until(classes, stamp_ms(version.modified)))
     return replace(version, lock=replace(lock, hold=lock.hold or classification.hold_on(classes) is not None))
 
 
@@ -62,7 +62,7 @@ def require_deletable(classification: Classification, version: ObjectRow, now_un
     """Raises PermissionDenied classification.held or classification.retained if a class protects the version."""
     if version.marker:
         return
-    classes = classification.of(version.key, decode_headers(version.headers).tags)
+    classes = classification.classes_of(version.key, decode_headers(version.headers).tags)
     if hold := classification.hold_on(classes):
         raise PermissionDenied(
             "classification.held",
@@ -84,11 +84,11 @@ def require_class_kept(
 
     Raises PermissionDenied classification.lowering, or the errors of `require_deletable`.
     """
-    before = classification.of(version.key, decode_headers(version.headers).tags)
-    after = classification.of(version.key, changed.tags)
+    before = classification.classes_of(version.key, decode_headers(version.headers).tags)
+    after = classification.classes_of(version.key, changed.tags)
     lost = tuple(label for label in classification.labels if label.data_class in before - after)
     require_deletable(replace(classification, labels=lost), version, now_unix_ms)
-    if lowers(before, after) and not caller.admin:
+    if is_downgrade(before, after) and not caller.admin:
         raise PermissionDenied(
             "classification.lowering", "these tags would lower the object's data class", hint="contact an administrator"
         )

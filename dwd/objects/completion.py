@@ -13,7 +13,7 @@ from dwd.base.frozen import frozen
 from dwd.base.work import Work
 from dwd.meta.core.shard.commands import ChosenPart
 from dwd.meta.core.shard.rows import PartRow
-from dwd.objects.core.checksums import composite, composite_etag, full_object, parse_checksum
+from dwd.objects.core.checksums import composite_checksum, composite_etag, full_object_checksum, parse_checksum
 from dwd.objects.core.hashers import COMPOSITE_ONLY, FULL_OBJECT_ONLY
 from dwd.objects.values import Checksum, Claim, CompletedPart, UploadInfo
 
@@ -120,7 +120,7 @@ def _combine_checksums(
     if kind is None or len(values) < len(known):
         return None
     if upload.checksum_composite and kind not in FULL_OBJECT_ONLY:
-        whole = composite(kind, [value for value, _ in values])
+        whole = composite_checksum(kind, [value for value, _ in values])
         if claimed is None or kind in COMPOSITE_ONLY or _matches(claimed, whole):
             return whole
-    return (yield from full_object(kind, values))
+    return (yield from full_object_checksum(kind, values))

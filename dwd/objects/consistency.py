@@ -3,7 +3,7 @@
 Outside of a federation each function only checks the cached federation config once. Reads and conditional writes also
 check for a running restore, since versions that it has not restored yet are read through it.
 
-Invariant: `end_write` is called after the commit, and outside of `Upload.named_by`. Its failure discards no data.
+Invariant: `end_write` is called after the commit, and outside of `Upload.commit_or_discard`. Its failure discards no data.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import TypeVar
 from dwd.base.errors import Conflict, InvalidArgument, Unavailable
 from dwd.base.regions import Federation
 from dwd.base.replication import Consistency, Replication, RpoGuard, parse_consistency
-from dwd.base.strong_buckets import Pact, PactState, changing
+from dwd.base.strong_buckets import Pact, PactState, strong_changing_error
 from dwd.base.versions import CURRENT
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.query import Query
@@ -21,7 +21,7 @@ from dwd.objects.authorisation import BucketAccess
 from dwd.objects.context import Context
 from dwd.objects.old_disks import require_caught_up
 from dwd.objects.read_through import find_remote, open_seeding, read_through, remote_answer
-from dwd.objects.regions_port import Majority, OtherRegions, plugged
+from dwd.objects.regions_port import Majority, OtherRegions, require_port
 from dwd.objects.values import Caller
 
 A = TypeVar("A")
@@ -29,7 +29,9 @@ HEADER = "x-dwd-consistency"
 _REGIONAL = (Consistency.LOCAL, Consistency.EVENTUAL)
 
 
-async def look(context: Context, at: BucketAccess, key: str, version: int, query: Query[A], *, deadline: float) -> A:
+async def read_at_consistency_level(
+    context: Context, at: BucketAccess, key: str, version: int, query: Query[A], *, deadline: float
+) -> A:
     """Queries a version at the request's consistency level. Raises as `require_served` and `Majority` do."""
     meta, restores = context.meta, context.restores.running()
     if restores and (remote := await restores.find(at.row, key, version, deadline=deadline)):
@@ -40,7 +42,7 @@ async def look(context: Context, at: BucketAccess, key: str, version: int, query
     await context.regions.await_first_check(context.clock, deadline=deadline)
     settings, level = _resolve_level(context, federation, at.caller, at.row)
     if federation.charter.pacts and _get_strong_read_level(at.caller) is Consistency.STRONG:
-        await settle(context, at.row, key, deadline=deadline)  # even if OPENING: it may be active elsewhere
+        await sync_strong_key(context, at.row, key, deadline=deadline)  # even if OPENING: it may be active elsewhere
     if level in _REGIONAL and (settings.read_through or open_seeding(meta.view, federation.own, settings, at.row.name)):
         return await read_through(context, federation, settings, at.row, key, version, query, deadline=deadline)
     if level is Consistency.EVENTUAL:
@@ -99,10 +101,10 @@ async def end_write(majority: Majority | None, version: int) -> None:
         await majority.spread(version, written=True)
 
 
-async def settle(context: Context, row: BucketRow, key: str, *, deadline: float) -> None:
+async def sync_strong_key(context: Context, row: BucketRow, key: str, *, deadline: float) -> None:
     """Brings a key of a strongly consistent bucket up to date in this region. Raises as `StrongReads` does."""
-    if pact := context.meta.view.pact(row.name):
-        await plugged(context.regions.strong_reads).settle(pact, key, deadline=deadline)
+    if pact := context.meta.view.strong_config(row.name):
+        await require_port(context.regions.strong_reads).settle(pact, key, deadline=deadline)
 
 
 async def begin_listing(
@@ -115,9 +117,9 @@ async def begin_listing(
     if context.meta.view.federation() is not None:
         await context.regions.await_first_check(context.clock, deadline=deadline)
     require_served(context, caller, row, listing=True)
-    pact = context.meta.view.pact(row.name)
+    pact = context.meta.view.strong_config(row.name)
     if pact is not None and _get_strong_read_level(caller) is Consistency.STRONG:
-        return await plugged(context.regions.strong_reads).settle_range(pact, prefix, after, deadline=deadline)
+        return await require_port(context.regions.strong_reads).settle_range(pact, prefix, after, deadline=deadline)
     return {}
 
 
@@ -150,7 +152,7 @@ def require_served(context: Context, caller: Caller, row: BucketRow, *, listing:
         )
 
 
-def elsewhere(federation: Federation, settings: Replication, bucket: str) -> Conflict:
+def wrong_region_error(federation: Federation, settings: Replication, bucket: str) -> Conflict:
     """Returns the error for a request that needs bucket data which this region does not store."""
     holders = ", ".join(region.name for region in federation.peers() if settings.holds_all(region))
     coverage = "stores only part of" if settings.holds(federation.own) else "does not store"
@@ -177,7 +179,7 @@ async def _fetch_remote(
     remote = await find_remote(context, federation, settings, row, key, version, writing=True, deadline=deadline)
     if remote is not None:
         if settings.is_filtered(federation.own):
-            raise elsewhere(federation, settings, row.name)
+            raise wrong_region_error(federation, settings, row.name)
         await remote.bring()
 
 
@@ -187,8 +189,8 @@ def _resolve_level(
     require_caught_up(context.meta.view, federation)
     settings = context.meta.view.replication(row.name)
     if not settings.holds(federation.own):
-        raise elsewhere(federation, settings, row.name)
-    if pact := context.meta.view.pact(row.name):
+        raise wrong_region_error(federation, settings, row.name)
+    if pact := context.meta.view.strong_config(row.name):
         _require_voter(federation, pact)
         if pact.state is not PactState.OPENING:  # until then this region may lack earlier writes
             return settings, _get_strong_read_level(caller)
@@ -196,14 +198,14 @@ def _resolve_level(
     level = settings.consistency if requested is None else parse_consistency(requested)
     if level is Consistency.STRONG:
         if pact:
-            raise changing(row.name)
+            raise strong_changing_error(row.name)
         raise InvalidArgument(
             "geo.level_not_offered",
             f"bucket {row.name} does not use `strong` consistency, which cannot be set per request",
             hint=f"run `dwctl geo bucket {row.name} --consistency strong`",
         )
     if level is Consistency.QUORUM and settings.is_filtered(federation.own):
-        raise elsewhere(federation, settings, row.name)
+        raise wrong_region_error(federation, settings, row.name)
     return settings, level
 
 
@@ -226,4 +228,4 @@ def _require_voter(federation: Federation, pact: Pact) -> None:
 
 
 def _get_other_regions(context: Context) -> OtherRegions:
-    return plugged(context.regions.port)
+    return require_port(context.regions.port)

@@ -14,23 +14,23 @@ from dwd.meta.core.control.documents import RULES
 from dwd.meta.core.control.queries import GetBucketDocuments
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.rows import UploadRow
-from dwd.objects.class_retention import changing
+from dwd.objects.class_retention import rules_changed_error
 from dwd.objects.context import Context
 from dwd.objects.core.content_rules import decode_rules
 from dwd.objects.core.content_validator import ContentValidator, build_validator
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.upload_port import Body
 from dwd.objects.values import Checksum, ObjectHeaders
-from dwd.objects.write_screen import is_screened, read_part, screened
+from dwd.objects.write_screen import is_screened, read_part, screen_body
 from dwd.runtime.files import Buffer
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 
 async def validator_for(context: Context, row: BucketRow, *, deadline: float) -> ContentValidator | None:
     """Returns the bucket's validator, or None if it has no rules. Raises Unavailable while the rules change."""
     if not row.rules:
         return None
-    validator = context.validators.known(row.name, row.rules)
+    validator = context.validators.get(row.name, row.rules)
     if validator is not None:
         return validator
     stored = context.meta.view.document(row.name, RULES)
@@ -38,8 +38,8 @@ async def validator_for(context: Context, row: BucketRow, *, deadline: float) ->
         answer = await context.meta.read(GetBucketDocuments(bucket=row.name), deadline=deadline)
         stored = next((document for document in answer.documents if document.kind == RULES), None)
     if stored is None or stored.changed != row.rules:
-        raise changing(row.name)
-    validator = await in_turns(build_validator(decode_rules(stored.document)))
+        raise rules_changed_error(row.name)
+    validator = await run_in_steps(build_validator(decode_rules(stored.document)))
     context.validators.keep(row.name, row.rules, validator)
     return validator
 
@@ -47,33 +47,33 @@ async def validator_for(context: Context, row: BucketRow, *, deadline: float) ->
 def require_same_rules(seen: BucketRow, now: BucketRow) -> BucketRow:
     """Returns the current bucket. Raises Unavailable if its rules have changed since it was `seen`."""
     if seen.rules != now.rules:
-        raise changing(now.name)
+        raise rules_changed_error(now.name)
     return now
 
 
-async def validated(
+async def with_validation(
     context: Context, row: BucketRow, key: str, headers: ObjectHeaders, body: Body, *, deadline: float
 ) -> Body:
     """Wraps `body` so that it is validated while it is read. Raises if the key or headers break a rule."""
-    body = screened(context, row.name, key, headers, body)
+    body = screen_body(context, row.name, key, headers, body)
     validator = await validator_for(context, row, deadline=deadline)
     if validator is None:
         return body
-    validator.admit(key, headers)
+    validator.check_key_and_headers(key, headers)
     return _ValidatedBody(context, validator, headers, body)
 
 
 async def validate_copy(
     context: Context, row: BucketRow, key: str, headers: ObjectHeaders, size: int, *, deadline: float
 ) -> bool:
-    """Checks a copy's metadata, and returns whether its bytes must pass through `validated` too."""
+    """Checks a copy's metadata, and returns whether its bytes must pass through `with_validation` too."""
     needs_screening = is_screened(context, row.name, key, headers)
     validator = await validator_for(context, row, deadline=deadline)
     if validator is None:
         return needs_screening
-    validator.admit(key, headers)
-    validator.admit_size(size)
-    return needs_screening or validator.looks_inside
+    validator.check_key_and_headers(key, headers)
+    validator.check_size(size)
+    return needs_screening or validator.inspects_content
 
 
 class _ValidatedBody:
@@ -92,21 +92,21 @@ class _ValidatedBody:
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
         """Yields the chunks. Raises InvalidArgument objects.rule_size or objects.rule_broken, or the body's errors."""
         validator, head, document, size = self._validator, b"", [], 0
-        validator.admit_size(self.length or 0)
+        validator.check_size(self.length or 0)
         async with aclosing(self._body.chunks()) as chunks:
             async for chunk in chunks:
                 size += len(chunk)
-                validator.admit_size(size)
+                validator.check_size(size)
                 if len(head) < HEAD_BYTES:
                     head += bytes(chunk[: HEAD_BYTES - len(head)])
                     if len(head) == HEAD_BYTES:
-                        validator.admit_head(self._headers, head)
+                        validator.check_leading_bytes(self._headers, head)
                 if validator.schema is not None:
                     document.append(chunk)
                 yield chunk
                 del chunk
         if len(head) < HEAD_BYTES:
-            validator.admit_head(self._headers, head)
+            validator.check_leading_bytes(self._headers, head)
         await validate_document(self._context, validator, self._headers, document)
 
 
@@ -116,7 +116,7 @@ async def validate_document(
     """Validates the whole object, given in `pieces`. Raises InvalidArgument objects.rule_broken."""
     if judge.schema is not None:
         async with context.validators.documents:
-            await in_turns(judge.admit_document(headers, b"".join(pieces)))
+            await run_in_steps(judge.admit_document(headers, b"".join(pieces)))
 
 
 async def validate_upload(
@@ -134,11 +134,11 @@ async def validate_upload(
     Raises InvalidArgument objects.rule_size, objects.rule_broken; NotFound objects.no_such_upload.
     """
     headers = decode_headers(begun.headers)
-    judge.admit(begun.key, headers)
-    judge.admit_size(size)
-    if not judge.looks_inside:
+    judge.check_key_and_headers(begun.key, headers)
+    judge.check_size(size)
+    if not judge.inspects_content:
         return
     bytes_needed = HEAD_BYTES if judge.schema is None else size
     head = await read_part(context, row, begun, first, 0, bytes_needed, deadline=deadline)
-    judge.admit_head(headers, head[:HEAD_BYTES])
+    judge.check_leading_bytes(headers, head[:HEAD_BYTES])
     await validate_document(context, judge, headers, [head])

@@ -37,25 +37,25 @@ from dwd.meta.core.shard.commands import (
 )
 from dwd.meta.core.shard.queries import ObjectAnswer
 from dwd.meta.core.shard.rows import ObjectRow
-from dwd.net.middleware.current import changing
+from dwd.net.middleware.current import get_writing_request
 from dwd.objects.access_rules import Rules
 from dwd.objects.at_rest import ObjectKeys, bucket_encryption, object_encryption
-from dwd.objects.class_retention import retained, retention_classes
+from dwd.objects.class_retention import extend_retention, retention_classes
 from dwd.objects.core.checksums import parse_checksum
 from dwd.objects.core.content_validator import ContentValidator
-from dwd.objects.core.headers import DEFAULT, decode_headers, decode_more, origin_of
+from dwd.objects.core.headers import DEFAULT, decode_headers, decode_if_extended, origin_of
 from dwd.objects.core.names import version_name
 from dwd.objects.core.object_lock import decode_rule, lock_of
 from dwd.objects.memory_budgets import MemoryBudgets
 from dwd.objects.put_batcher import PutBatcher
 from dwd.objects.quotas import Quotas
 from dwd.objects.region_gate import RegionGate
-from dwd.objects.regions_port import Change, RegionPorts, plugged
+from dwd.objects.regions_port import Change, RegionPorts, require_port
 from dwd.objects.restores_port import RestoresSocket
 from dwd.objects.screen_port import Screen
 from dwd.objects.values import BucketInfo, ObjectHeaders, ObjectInfo, ReplicationStatus
 from dwd.runtime.tasks import Tasks
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 KEPT_MAX = 256
 DOCUMENTS_AT_ONCE = 4
@@ -76,7 +76,7 @@ class ValidatorCache:
     documents: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(DOCUMENTS_AT_ONCE))
     _known: dict[tuple[str, Stamp], ContentValidator] = field(default_factory=dict)
 
-    def known(self, bucket: str, changed: Stamp) -> ContentValidator | None:
+    def get(self, bucket: str, changed: Stamp) -> ContentValidator | None:
         return self._known.get((bucket, changed))
 
     def keep(self, bucket: str, changed: Stamp, judge: ContentValidator) -> None:
@@ -170,7 +170,7 @@ async def propose(
         command = _retarget_blocks(context, make(row), row, written_under)
         shard = context.meta.view.group_of(row.name, command.key)
         if isinstance(command, (PutObject, CopyInsideShard, CompleteUpload)):
-            room = await context.quotas.room_for(row, command.key, deadline=deadline)
+            room = await context.quotas.compute_shard_limit(row, command.key, deadline=deadline)
             command = command if room is None else replace(command, room=room)
         try:
             if context.meta.view.federation() is None or isinstance(command, RestoreVersion):
@@ -179,10 +179,10 @@ async def propose(
         except PermissionDenied as error:
             # If the key has moved, retry: the quota share belonged to a shard that has since been merged.
             if shard == context.meta.view.group_of(row.name, command.key):
-                raise context.quotas.explain(error, row) from None
+                raise context.quotas.annotate_error(error, row) from None
         except Conflict as error:
             if error.code in _TOO_EARLY:
-                raise upgrade_under_way() from error
+                raise upgrade_pending_error() from error
             if error.code != "meta.bucket_stale":
                 raise
             row = await fresh_bucket(context, row.name, deadline=deadline)
@@ -194,8 +194,8 @@ async def propose(
 def _commit(
     context: Context, row: BucketRow, command: KeyedCommand, once: Once | None, deadline: float
 ) -> Awaitable[Receipt]:
-    if (pact := context.meta.view.pact(row.name)) and isinstance(command, Change):
-        return plugged(context.regions.strong_writes).write(pact, row, command, once=once, deadline=deadline)
+    if (pact := context.meta.view.strong_config(row.name)) and isinstance(command, Change):
+        return require_port(context.regions.strong_writes).write(pact, row, command, once=once, deadline=deadline)
     return context.meta.keyed(command, deadline=deadline, once=once, origin=origin_for(context.meta, row))
 
 
@@ -208,7 +208,7 @@ def _retarget_blocks(context: Context, command: KeyedCommand, row: BucketRow, wr
     return command
 
 
-def upgrade_under_way() -> Unavailable:
+def upgrade_pending_error() -> Unavailable:
     """Returns the error for a feature that some nodes, or the key's shard, do not support yet."""
     return Unavailable(
         "objects.upgrade_under_way",
@@ -233,7 +233,11 @@ def lock_for(context: Context, row: BucketRow, key: str, headers: ObjectHeaders)
         raise InvalidArgument("objects.bucket_without_lock", "Bucket is missing Object Lock Configuration")
     now, classes = context.clock.unix_ms(), retention_classes(context.meta.view, row)
     lock = lock_of(rule, headers.lock, now) if headers.origin is None else headers.lock or UNLOCKED
-    return retained(lock, classes.kept_until(classes.of(key, headers.tags), now)) if classes.retentions else lock
+    return (
+        extend_retention(lock, classes.kept_until(classes.classes_of(key, headers.tags), now))
+        if classes.retentions
+        else lock
+    )
 
 
 def bucket_info(row: BucketRow) -> BucketInfo:
@@ -275,14 +279,14 @@ def version_id(row: ObjectRow) -> str:
     return version_name(row.version) if origin is None else origin.version
 
 
-async def converted(made: Iterable[Item], piece: int = ROWS_A_PIECE) -> tuple[Item, ...]:
+async def collect_yielding(made: Iterable[Item], piece: int = ROWS_A_PIECE) -> tuple[Item, ...]:
     """Collects the items, yielding to the event loop after every `piece` of them."""
-    return tuple(await in_turns(collect(made, piece)))
+    return tuple(await run_in_steps(collect(made, piece)))
 
 
-def listed(row: ObjectRow) -> ObjectHeaders:
+def listing_headers(row: ObjectRow) -> ObjectHeaders:
     """Returns the headers that listings show: the storage class and the restore expiration."""
-    headers = decode_more(row.headers)
+    headers = decode_if_extended(row.headers)
     if not headers.storage_class:
         return DEFAULT
     return ObjectHeaders(storage_class=headers.storage_class, restored_until_ms=headers.restored_until_ms)
@@ -313,7 +317,7 @@ def origin_for(meta: MetaClient, row: BucketRow) -> RequestOrigin | None:
     view = meta.view
     if KIND not in view.documents(row.name) and (local_row := view.bucket(row.name)) and local_row.epoch >= row.epoch:
         return None
-    request = changing()
+    request = get_writing_request()
     if request is None or request.bucket != row.name or meta.version(CONTROL_GROUP) < OUTBOX_VERSION:
         return None
     return RequestOrigin(

@@ -20,7 +20,7 @@ from dwd.meta.core.shard.resharding.commands import KEY_ELSEWHERE
 from dwd.objects.access.acl import AclSpec
 from dwd.objects.access.actions import Action
 from dwd.objects.at_rest import bucket_encryption
-from dwd.objects.authorisation import visit
+from dwd.objects.authorisation import load_bucket_access
 from dwd.objects.checksum_support import require_storable, with_checksum
 from dwd.objects.consistency import begin_write, end_write
 from dwd.objects.content_checks import require_same_rules, validate_copy
@@ -29,10 +29,10 @@ from dwd.objects.core.headers import decode_headers
 from dwd.objects.core.names import NEW_KEY, version_name
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.encryption import Encryption, EncryptionMode
-from dwd.objects.multipart import put_part, upload_for_part
+from dwd.objects.multipart import prepare_part_upload, put_part
 from dwd.objects.new_objects import admit
 from dwd.objects.ports import ObjectReader
-from dwd.objects.put import kept_headers, put, shard_precondition
+from dwd.objects.put import encode_stored_headers, put, shard_precondition
 from dwd.objects.read import Reader, open_object
 from dwd.objects.regions_port import BORROWED
 from dwd.objects.values import (
@@ -45,7 +45,7 @@ from dwd.objects.values import (
     ObjectInfo,
     PartInfo,
     Precondition,
-    as_copied,
+    inherit_headers,
 )
 from dwd.objects.write_screen import is_screened
 from dwd.runtime.files import Buffer
@@ -81,7 +81,7 @@ async def copy(
     bucket: str,
     key: str,
     *,
-    headers: Callable[[ObjectHeaders], ObjectHeaders] = as_copied,
+    headers: Callable[[ObjectHeaders], ObjectHeaders] = inherit_headers,
     checksum: ChecksumKind | None = None,
     precondition: Precondition = NO_CONDITION,
     encryption: Encryption | None = None,
@@ -107,7 +107,7 @@ async def copy(
     check_source(source, reader.info)
     if reader.info.size > COPY_BYTES_MAX:
         raise InvalidArgument("objects.too_large", "a single copy is limited to 5 GiB", hint="use a multipart copy")
-    access = await visit(context, caller, bucket, deadline=deadline)
+    access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     row, new_headers = access.row, headers(reader.info.headers)
     access.require(Action.PUT_OBJECT, key)
     must_inspect = await validate_copy(context, row, key, new_headers, reader.info.size, deadline=deadline)
@@ -161,7 +161,7 @@ async def copy_part(
         deadline=deadline,
     )
     check_source(source, reader.info)
-    check_inside(wanted, reader.info.size)
+    check_range_in_bounds(wanted, reader.info.size)
     if reader.range.end - reader.range.start > COPY_BYTES_MAX:
         raise InvalidArgument("objects.too_large", "a part can be at most 5 GiB")
     if not customer_key and can_share(context, reader, bucket, key):
@@ -175,7 +175,7 @@ async def copy_part(
     )
 
 
-def check_inside(wanted: RangeRequest | None, size: int) -> None:
+def check_range_in_bounds(wanted: RangeRequest | None, size: int) -> None:
     """Raises InvalidArgument objects.range_not_satisfiable for a range past the end, instead of truncating it."""
     if wanted is not None and wanted.last is not None and wanted.last >= size:
         raise InvalidArgument(
@@ -219,7 +219,9 @@ async def share_part(
     data, or has a storage class or checksum. It is also so if the source has changed, or the shard does not support
     extents yet.
     """
-    row, upload = await upload_for_part(context, caller, source.info.bucket, key, upload_id, number, deadline=deadline)
+    row, upload = await prepare_part_upload(
+        context, caller, source.info.bucket, key, upload_id, number, deadline=deadline
+    )
     headers = decode_headers(upload.headers)
     if upload.sealing or upload.checksum or headers.storage_class or is_screened(context, row.name, key, headers):
         return None
@@ -241,7 +243,7 @@ async def share_part(
                 staged=context.meta.random_id(),
                 source_key=source.info.key,
                 source_version=source.version,
-                source_seen=source.seen,
+                source_seen=source.changed_index,
                 offset=source.range.start,
             ),
             deadline=deadline,
@@ -255,7 +257,7 @@ async def share_part(
 
 def _has_same_headers(wanted: ObjectHeaders, source: ObjectHeaders) -> bool:
     """Returns whether a copy changes no header, apart from those of its encryption."""
-    return replace(wanted, kms=None) == as_copied(source)
+    return replace(wanted, kms=None) == inherit_headers(source)
 
 
 def _plan_checksum(
@@ -277,7 +279,7 @@ def _is_shareable(
         return False
     return (
         info.size > context.inline_bytes_max
-        and reader.seen != BORROWED
+        and reader.changed_index != BORROWED
         and source.bucket == row.name
         and view.group_of(source.bucket, source.key) == view.group_of(row.name, key)
     )
@@ -296,9 +298,9 @@ async def _share(
     deadline: float,
 ) -> ObjectInfo | None:
     """Commits a copy that shares the source's blocks. Returns None if a split has separated the two keys."""
-    encoded = kept_headers(context, headers)
+    encoded = encode_stored_headers(context, headers)
     condition, info = shard_precondition(precondition), reader.info
-    sealing = reader.unsealer.sealing_for(key)
+    sealing = reader.unsealer.key_envelope_for(key)
     majority = await begin_write(context, caller, row, key, blind=precondition == NO_CONDITION, deadline=deadline)
     try:
         receipt = await propose(
@@ -316,7 +318,7 @@ async def _share(
                 sealing=sealing,
                 source_sealing=reader.sealing,
                 source_version=reader.version,
-                source_seen=reader.seen,
+                source_seen=reader.changed_index,
                 versioning=now.versioning,
                 lock=lock_for(context, now, key, headers),
             ),

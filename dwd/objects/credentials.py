@@ -89,11 +89,11 @@ class ControlCredentials:
             return None
         document = limits.get(DOCUMENT, "")
         if session is not None and session.role:
-            if session.role not in Entity.ROLE.among(user_attributes):
+            if session.role not in Entity.ROLE.list_referenced(user_attributes):
                 raise _build_revoked_error()
             caller = await self._build_role_caller(access_key, session, user_attributes, document)
         else:
-            rights = await self._policies.of_user(
+            rights = await self._policies.build_user_rights(
                 user_attributes, key=document, session=session.policy if session else ""
             )
             caller = Caller(user=user.name, access_key=access_key, admin=user.admin, rights=rights)
@@ -118,7 +118,7 @@ class ControlCredentials:
                 raise _build_revoked_error()
             caller, who = origin.caller, origin.who
         else:
-            if session.provider not in Entity.PROVIDER.among(self._view.iam(Entity.ROLE, session.role)):
+            if session.provider not in Entity.PROVIDER.list_referenced(self._view.iam(Entity.ROLE, session.role)):
                 raise _build_revoked_error()
             caller, who = await self._build_role_caller(access_key, session, {}), session.web_identity
         caller = replace(caller, session_keys=self._list_condition_keys(session))
@@ -132,7 +132,7 @@ class ControlCredentials:
         """Returns the caller for a role's session. Raises PermissionDenied if the role's sessions were revoked."""
         if self._view.iam(Entity.ROLE, session.role).get(GENERATION) != session.generation:
             raise _build_revoked_error()
-        rights = await self._policies.of_role(session.role, user=user, key=key_policy, session=session.policy)
+        rights = await self._policies.build_role_rights(session.role, user=user, key=key_policy, session=session.policy)
         return Caller(user=ROLE + session.role, access_key=access_key, admin=False, rights=rights)
 
     def _list_condition_keys(self, session: Session) -> Said:

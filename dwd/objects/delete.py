@@ -8,14 +8,14 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import DeleteObject, DeleteSeen
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.objects.access.actions import Action
-from dwd.objects.authorisation import bucket_for, visit
-from dwd.objects.consistency import begin_write, end_write, settle
+from dwd.objects.authorisation import authorize_bucket, load_bucket_access
+from dwd.objects.consistency import begin_write, end_write, sync_strong_key
 from dwd.objects.context import Context, object_info, propose
 from dwd.objects.core.names import NULL, version_name
-from dwd.objects.idempotency import first_receipt, once_for
+from dwd.objects.idempotency import await_original_receipt, build_dedup_token
 from dwd.objects.put import shard_precondition
 from dwd.objects.values import NO_CONDITION, Caller, Deletion, Precondition, Sighting
-from dwd.objects.version_ids import latest_version, wanted_version
+from dwd.objects.version_ids import latest_version, resolve_requested_version
 from dwd.objects.versions import delete_version
 
 TRIES = 5
@@ -36,7 +36,7 @@ async def delete(
 
     Raises Conflict objects.precondition_failed or objects.idempotency_key_reused.
     """
-    row = await bucket_for(context, caller, Action.DELETE_OBJECT, bucket, key, deadline=deadline)
+    row = await authorize_bucket(context, caller, Action.DELETE_OBJECT, bucket, key, deadline=deadline)
     marks = row.versioning is Versioning.ENABLED and precondition == NO_CONDITION
     majority = await begin_write(context, caller, row, key, blind=marks, deadline=deadline)
     condition = shard_precondition(precondition)
@@ -47,10 +47,12 @@ async def delete(
             bucket=bucket, key=key, bucket_epoch=now.epoch, precondition=condition, versioning=now.versioning
         ),
         deadline=deadline,
-        once=once_for(caller, idempotency_key, row, key, "delete", condition.if_match, condition.if_none_match),
+        once=build_dedup_token(
+            caller, idempotency_key, row, key, "delete", condition.if_match, condition.if_none_match
+        ),
     )
     try:
-        receipt = await first_receipt(proposing)
+        receipt = await await_original_receipt(proposing)
     except NotFound as error:
         if error.code == "objects.no_such_key" and await _has_delete_marker(context, row, key, deadline=deadline):
             raise Conflict("objects.precondition_failed", "the object is already deleted") from None
@@ -70,7 +72,7 @@ async def _has_delete_marker(context: Context, row: BucketRow, key: str, *, dead
     return latest is not None and latest.marker
 
 
-async def delete_seen(
+async def delete_if_matches(
     context: Context,
     caller: Caller,
     bucket: str,
@@ -86,20 +88,20 @@ async def delete_seen(
     Raises Conflict objects.precondition_failed, InvalidArgument objects.null_is_not_fixed, or the errors of
     `delete_version`.
     """
-    access = await visit(context, caller, bucket, deadline=deadline)
+    access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     access.require(Action.DELETE_OBJECT, key, version=version)
     if version == NULL and access.row.versioning is not Versioning.OFF:
         raise InvalidArgument("objects.null_is_not_fixed", "conditions on the null version are not supported")
-    name = await wanted_version(context, access.row, key, version, deadline=deadline)
+    name = await resolve_requested_version(context, access.row, key, version, deadline=deadline)
     majority = await begin_write(context, caller, access.row, key, name, deadline=deadline)
     for _ in range(TRIES):
-        await settle(context, access.row, key, deadline=deadline)
+        await sync_strong_key(context, access.row, key, deadline=deadline)
         query = HeadObject(bucket=bucket, key=key, version=name)
         row = (await context.meta.read(query, deadline=deadline)).object
         if row is None:
             await end_write(majority, query.version)
             return Deletion(existed=False, version=version)
-        if row.marker or not sighting.is_of(object_info(row)):
+        if row.marker or not sighting.matches(object_info(row)):
             raise Conflict("objects.precondition_failed", "the object does not match the delete conditions")
         if version and version != NULL:  # versions are immutable
             return await delete_version(context, caller, bucket, key, version, bypass=bypass, deadline=deadline)

@@ -13,11 +13,11 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow, BucketState
-from dwd.meta.records import Records, numbered
+from dwd.meta.records import Records, zero_padded_name
 from dwd.net.keys.data_keys import BUCKET_PURPOSE
 from dwd.net.keys.keyring import Keyring
 from dwd.net.pki.rewrap import RECORD_PURPOSE
-from dwd.objects.at_rest import keyring_behind
+from dwd.objects.at_rest import stale_keyring_error
 
 KIND = "backup.deleted_key"
 
@@ -44,7 +44,7 @@ class DeletedKeys:
     async def keep(self, row: BucketRow, through: Stamp) -> None:
         """Saves the bucket's key for changes up to `through`. Raises the errors of a Raft proposal."""
         if key := _decrypt_key(self._bucket_keyring, row.sealed_key, row.name):
-            name = f"{row.name}/{numbered(through)}/{row.created}"
+            name = f"{row.name}/{zero_padded_name(through)}/{row.created}"
             await self.records.put(name, DeletedKey(bucket=row.name, through=through), secret=key)
 
     def rows(self, bucket: str, changed: int = 0) -> Iterator[BucketRow]:
@@ -53,7 +53,7 @@ class DeletedKeys:
         Each key comes in a placeholder bucket row.
         """
         view, folder = self._meta.view, f"{KIND}/{bucket}/"
-        first = folder + numbered(changed)
+        first = folder + zero_padded_name(changed)
         for record in view.records(folder) if view.has_records(KIND) else ():
             if record.path > first and (key := _decrypt_key(self._record_keyring, record.sealed, record.path)):
                 box, state = self._bucket_keyring.seal(key, context=bucket.encode()), BucketState.DELETING
@@ -68,4 +68,4 @@ def _decrypt_key(ring: Keyring, box: bytes, name: str) -> bytes:
     except Corrupt:
         return b""
     except VersionRefused as error:
-        raise keyring_behind() from error
+        raise stale_keyring_error() from error

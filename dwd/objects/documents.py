@@ -13,16 +13,16 @@ from dwd.base.notifications import KIND as NOTIFICATION
 from dwd.base.notifications import OFFERED_BY_FEED, OUTBOX_VERSION, decode_rules, with_legacy_names
 from dwd.base.redaction import redact_text
 from dwd.base.replication import REPLICATION
-from dwd.base.strong_buckets import not_offered
+from dwd.base.strong_buckets import strong_unsupported_error
 from dwd.base.versions import Versioning
 from dwd.meta.core.command_versions import TOO_EARLY
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, RULES, RULES_VERSION, SUSPENDED, VERSIONING
 from dwd.meta.core.control.documents import VERSION as DOCUMENTS_VERSION
 from dwd.meta.core.control.queries import GetBucketDocuments
-from dwd.net.middleware.current import changed, is_serving
+from dwd.net.middleware.current import is_serving, record_audit_change
 from dwd.objects.access.actions import Action
-from dwd.objects.authorisation import bucket_for
-from dwd.objects.context import Context, upgrade_under_way
+from dwd.objects.authorisation import authorize_bucket
+from dwd.objects.context import Context, upgrade_pending_error
 from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS
 from dwd.objects.strong_settings import incompatible_setting
 from dwd.objects.values import Caller
@@ -70,13 +70,13 @@ WRITES = {
 _REMOVALS = {**WRITES, "website": Action.DELETE_BUCKET_WEBSITE}
 
 
-async def document(context: Context, caller: Caller, bucket: str, kind: str, *, deadline: float) -> bytes:
+async def get_document(context: Context, caller: Caller, bucket: str, kind: str, *, deadline: float) -> bytes:
     """Checks access and reads the document from the control group. Returns empty bytes if there is none."""
-    row = await bucket_for(context, caller, READS[kind], bucket, deadline=deadline)
-    return await kept_document(context, row.name, kind, deadline=deadline)
+    row = await authorize_bucket(context, caller, READS[kind], bucket, deadline=deadline)
+    return await read_document(context, row.name, kind, deadline=deadline)
 
 
-async def kept_document(context: Context, bucket: str, kind: str, *, deadline: float) -> bytes:
+async def read_document(context: Context, bucket: str, kind: str, *, deadline: float) -> bytes:
     """Reads the document from the control group, without an access check."""
     answer = await context.meta.read(GetBucketDocuments(bucket=bucket), deadline=deadline)
     return next((row.document for row in answer.documents if row.kind == kind), b"")
@@ -88,7 +88,7 @@ async def read_document_time(context: Context, bucket: str, kind: str, *, deadli
     return next((stamp_ms(row.changed) for row in answer.documents if row.kind == kind), 0)
 
 
-def known_document(context: Context, bucket: str, kind: str) -> bytes:
+def cached_document(context: Context, bucket: str, kind: str) -> bytes:
     """Reads the document from the local control state. Raises Unavailable if there is no such state."""
     return context.meta.view.documents(bucket).get(kind, b"")
 
@@ -107,27 +107,27 @@ async def set_document(
 
     Raises Unavailable while a cluster upgrade is under way.
     """
-    row = await bucket_for(context, caller, (WRITES if document else _REMOVALS)[kind], bucket, deadline=deadline)
+    row = await authorize_bucket(context, caller, (WRITES if document else _REMOVALS)[kind], bucket, deadline=deadline)
     if replaces is not None:
-        require_known(context, _REPLACES_VERSION)
-    await keep_document(context, row.name, kind, document, replaces=replaces, deadline=deadline)
+        require_control_version(context, _REPLACES_VERSION)
+    await store_document(context, row.name, kind, document, replaces=replaces, deadline=deadline)
 
 
-async def keep_document(
+async def store_document(
     context: Context, bucket: str, kind: str, document: bytes, *, replaces: bytes | None = None, deadline: float
 ) -> None:
     """Stores the document without an access check. On return, the local control state has it."""
-    require_known(context, _SINCE.get(kind, DOCUMENTS_VERSION))
+    require_control_version(context, _SINCE.get(kind, DOCUMENTS_VERSION))
     if kind == NOTIFICATION and context.meta.version(CONTROL_GROUP) < OUTBOX_VERSION:
         _require_feed_events(document)
         document = with_legacy_names(document)
-    federation, pact = context.meta.view.federation(), context.meta.view.pact(bucket)
+    federation, pact = context.meta.view.federation(), context.meta.view.strong_config(bucket)
     if federation and pact and (setting := incompatible_setting(federation.charter, pact, {kind: document})):
-        raise not_offered(bucket, setting)
+        raise strong_unsupported_error(bucket, setting)
     previous, must_read_previous = replaces, replaces is None and is_serving()
     while True:  # until the deadline; the record must name the document that this change has really replaced
         if must_read_previous:
-            previous = await kept_document(context, bucket, kind, deadline=deadline)
+            previous = await read_document(context, bucket, kind, deadline=deadline)
             replaces = previous if context.meta.version(CONTROL_GROUP) >= _REPLACES_VERSION else None
         try:
             await context.meta.set_bucket_document(
@@ -136,17 +136,17 @@ async def keep_document(
             break
         except Conflict as error:
             if error.code == TOO_EARLY:  # a shard is upgraded shortly after the control group
-                raise upgrade_under_way() from error
+                raise upgrade_pending_error() from error
             if not must_read_previous or error.code != "meta.document_changed":
                 raise
     if previous is not None:
-        changed(kind, _audit_text(kind, previous), _audit_text(kind, document))
+        record_audit_change(kind, _audit_text(kind, previous), _audit_text(kind, document))
     await context.meta.refresh_view(deadline=deadline)
 
 
 def _require_feed_events(rules: bytes) -> None:
     if not all(OFFERED_BY_FEED.issuperset(rule.events) for rule in decode_rules(rules)):
-        raise upgrade_under_way()
+        raise upgrade_pending_error()
 
 
 def _audit_text(kind: str, document: bytes) -> str:
@@ -166,7 +166,7 @@ async def set_versioning(
     await set_document(context, caller, bucket, VERSIONING, status, deadline=deadline)
 
 
-def require_known(context: Context, version: int) -> None:
+def require_control_version(context: Context, version: int) -> None:
     """Raises Unavailable until the control group's active version reaches `version`."""
     if context.meta.version(CONTROL_GROUP) < version:
-        raise upgrade_under_way()
+        raise upgrade_pending_error()

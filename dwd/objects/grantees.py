@@ -10,7 +10,9 @@ from dwd.objects.access.ownership import Ownership
 from dwd.objects.context import Context
 
 
-async def list_wanted(context: Context, rules: BucketRules, wish: AclSpec, owner: str, *, deadline: float) -> Acl:
+async def resolve_requested_acl(
+    context: Context, rules: BucketRules, wish: AclSpec, owner: str, *, deadline: float
+) -> Acl:
     """Validates the requested ACL `wish`, and returns its grants for a bucket or object of `owner`.
 
     Raises InvalidArgument objects.acl_not_supported, objects.no_such_grantee, objects.no_such_address or
@@ -22,7 +24,7 @@ async def list_wanted(context: Context, rules: BucketRules, wish: AclSpec, owner
         raise PermissionDenied("objects.access_denied", "the ACL specifies a different owner")
     acl = wish.acl(owner, rules.owner)
     if rules.block.block_public_acls and is_public(acl):
-        raise blocked("ACLs", "BlockPublicAcls")
+        raise public_blocked_error("ACLs", "BlockPublicAcls")
     known_users = {owner, rules.owner}
     for grant in acl:
         if isinstance(grant.grantee, Group) or grant.grantee in known_users:
@@ -44,7 +46,7 @@ async def is_user(context: Context, name: str, *, deadline: float) -> bool:
     return (await context.meta.read(GetUser(name=name), deadline=deadline)).user is not None
 
 
-def blocked(what: str, setting: str) -> PermissionDenied:
+def public_blocked_error(what: str, setting: str) -> PermissionDenied:
     return PermissionDenied(
         "objects.public_blocked",
         f"Access Denied because public {what} are blocked by the {setting} setting of the bucket's public access block",

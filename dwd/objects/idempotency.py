@@ -15,7 +15,7 @@ Told = str | int | bytes | tuple[str, ...]
 """The types that every release serializes identically."""
 
 
-def once_for(caller: Caller, idempotency_key: str, row: BucketRow, key: str, *request: Told) -> Once | None:
+def build_dedup_token(caller: Caller, idempotency_key: str, row: BucketRow, key: str, *request: Told) -> Once | None:
     """Returns the deduplication token for a command, or None if the client gave no key. A key is scoped to one user and
     one object of the bucket that now has this name. A retry must match everything in `request`.
     """
@@ -27,7 +27,7 @@ def once_for(caller: Caller, idempotency_key: str, row: BucketRow, key: str, *re
     )
 
 
-async def first_receipt(proposing: Awaitable[Receipt]) -> Receipt:
+async def await_original_receipt(proposing: Awaitable[Receipt]) -> Receipt:
     """Awaits a proposal and returns its receipt. For a retried request, returns the original command's receipt."""
     try:
         return await proposing

@@ -8,11 +8,11 @@ from dwd.meta.core.shard.queries import ListObjects, ListUploads
 from dwd.meta.core.shard.rows import UploadRow
 from dwd.objects.access.actions import Action
 from dwd.objects.at_rest import object_encryption
-from dwd.objects.authorisation import bucket_for, visit
+from dwd.objects.authorisation import authorize_bucket, load_bucket_access
 from dwd.objects.consistency import begin_listing, require_listable, skipped_prefix
-from dwd.objects.context import ROWS_A_PIECE, Context, converted, listed, object_info
-from dwd.objects.core.checksums import parse_wanted
-from dwd.objects.core.headers import decode_more, initiator_of
+from dwd.objects.context import ROWS_A_PIECE, Context, collect_yielding, listing_headers, object_info
+from dwd.objects.core.checksums import parse_checksum_spec
+from dwd.objects.core.headers import decode_if_extended, initiator_of
 from dwd.objects.values import Caller, ListPage, ListRequest, UploadInfo, UploadPage
 
 LIGHT_BYTES_MAX = 256
@@ -22,7 +22,7 @@ LIGHT_ROWS_A_PIECE = 256
 
 async def list_objects(context: Context, caller: Caller, request: ListRequest, *, deadline: float) -> ListPage:
     """Returns one page of at most LIST_PAGE_MAX items."""
-    row = await bucket_for(context, caller, Action.LIST_BUCKET, request.bucket, deadline=deadline)
+    row = await authorize_bucket(context, caller, Action.LIST_BUCKET, request.bucket, deadline=deadline)
     unavailable = await begin_listing(context, caller, row, request.prefix, request.after, deadline=deadline)
     query = ListObjects(
         bucket=request.bucket,
@@ -39,7 +39,7 @@ async def list_objects(context: Context, caller: Caller, request: ListRequest, *
         ROWS_A_PIECE if any(len(row.headers) > LIGHT_BYTES_MAX for row in answer.objects) else LIGHT_ROWS_A_PIECE
     )
     return ListPage(
-        objects=await converted((object_info(row, listed(row)) for row in answer.objects), batch_size),
+        objects=await collect_yielding((object_info(row, listing_headers(row)) for row in answer.objects), batch_size),
         prefixes=answer.prefixes,
         truncated=answer.truncated,
         next_after=answer.next_after,
@@ -59,7 +59,7 @@ async def list_uploads(
     deadline: float,
 ) -> UploadPage:
     """Returns one page of incomplete multipart uploads, ordered by key."""
-    access = await visit(context, caller, bucket, deadline=deadline)
+    access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     access.require(Action.LIST_BUCKET_MULTIPART_UPLOADS)
     query = ListUploads(
         bucket=bucket,
@@ -73,14 +73,14 @@ async def list_uploads(
         answer, missing = await context.regions.uploads.page(federation, query, deadline=deadline)
     else:
         answer, missing = await context.meta.list_uploads(query, deadline=deadline), ()
-    infos = (upload_info(row, access.owner_of(decode_more(row.headers))) for row in answer.uploads)
-    uploads = await converted(infos)
+    infos = (upload_info(row, access.owner_of(decode_if_extended(row.headers))) for row in answer.uploads)
+    uploads = await collect_yielding(infos)
     return UploadPage(uploads=uploads, prefixes=answer.prefixes, truncated=answer.truncated, missing_regions=missing)
 
 
 def upload_info(row: UploadRow, owner: str = "") -> UploadInfo:
     """Converts an upload row for gateways. `owner` is the future object's owner, if needed."""
-    kind, composite = parse_wanted(row.checksum)
+    kind, composite = parse_checksum_spec(row.checksum)
     return UploadInfo(
         upload_id=row.upload,
         bucket=row.bucket,
@@ -91,5 +91,5 @@ def upload_info(row: UploadRow, owner: str = "") -> UploadInfo:
         encryption=object_encryption(row.sealing),
         owner=owner,
         initiator=initiator_of(row.headers) or owner,
-        storage_class=decode_more(row.headers).storage_class,
+        storage_class=decode_if_extended(row.headers).storage_class,
     )

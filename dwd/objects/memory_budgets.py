@@ -113,11 +113,11 @@ class DownloadBudget:
 
     def take_spare(self, size: int) -> Lease | None:
         """Reserves memory for a slow client or a remote source. Returns None unless half of the budget stays free."""
-        return self.budget.take_now(size) if self.has_spare(size) else None
+        return self.budget.try_take(size) if self.has_spare(size) else None
 
     async def take(self, size: int, *, line: Hashable) -> Lease | None:
         """Reserves memory for a range. Returns None if there is none: the caller then fetches NARROW_BYTES."""
         try:
-            return await self.budget.take(size, deadline=self.budget.soon(WAIT_SECONDS_MAX), line=line)
+            return await self.budget.take(size, deadline=self.budget.deadline_after(WAIT_SECONDS_MAX), line=line)
         except Busy:
             return None

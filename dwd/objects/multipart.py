@@ -20,22 +20,39 @@ from dwd.net.keys.data_keys import new_stream_salt
 from dwd.objects.access.acl import AclSpec
 from dwd.objects.access.actions import Action
 from dwd.objects.access.facts import NOT_CREATING
-from dwd.objects.at_rest import Unsealer, check_customer_key, object_encryption, packing_level, protect
-from dwd.objects.authorisation import visit
-from dwd.objects.checksum_support import require_storable, storable, with_checksum, without_unstorable
+from dwd.objects.at_rest import (
+    Unsealer,
+    check_customer_key,
+    choose_compression_level,
+    choose_protection,
+    object_encryption,
+)
+from dwd.objects.authorisation import load_bucket_access
+from dwd.objects.checksum_support import (
+    checksum_if_supported,
+    drop_unsupported_checksums,
+    require_storable,
+    with_checksum,
+)
 from dwd.objects.completion import complete
 from dwd.objects.consistency import begin_write, end_write, require_served
 from dwd.objects.content_checks import require_same_rules, validate_upload, validator_for
 from dwd.objects.context import Context, lock_for, propose
-from dwd.objects.core.checksums import checksum_text, composite_etag, parse_checksum, parse_wanted, wanted_text
+from dwd.objects.core.checksums import (
+    checksum_text,
+    composite_etag,
+    encode_checksum_spec,
+    parse_checksum,
+    parse_checksum_spec,
+)
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.core.names import NEW_KEY, version_name
 from dwd.objects.encryption import Encryption
 from dwd.objects.listing import upload_info
 from dwd.objects.new_objects import admit
 from dwd.objects.part_access import authorize_part
-from dwd.objects.put import kept_headers, shard_precondition
-from dwd.objects.regions_port import Majority, plugged
+from dwd.objects.put import encode_stored_headers, shard_precondition
+from dwd.objects.regions_port import Majority, require_port
 from dwd.objects.upload import Target, Upload
 from dwd.objects.upload_port import Body
 from dwd.objects.values import (
@@ -52,8 +69,8 @@ from dwd.objects.values import (
     Precondition,
     UploadInfo,
 )
-from dwd.objects.write_screen import is_screened, screen_edges, screen_neighbours, screened_part
-from dwd.runtime.turns import in_turns
+from dwd.objects.write_screen import is_screened, screen_edges, screen_neighbours, screen_part_body
+from dwd.runtime.turns import run_in_steps
 
 PARTS_PER_LOOK = 1_000
 
@@ -76,21 +93,21 @@ async def create_upload(
     Raises InvalidArgument for a key that S3 does not allow.
     """
     NEW_KEY.check(key)
-    access = await visit(context, caller, bucket, deadline=deadline)
+    access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     row = access.row
     headers = await admit(context, access, key, headers, acl, encryption, said=NOT_CREATING, deadline=deadline)
     require_served(context, caller, row)
     validator = await validator_for(context, row, deadline=deadline)
     if validator is not None:
-        validator.admit_upload(key, headers, encryption)
+        validator.check_upload(key, headers, encryption)
     is_screened(context, bucket, key, headers)
     digits = f"{context.meta.random_id():016x}{context.meta.random_id():016x}"
     upload = upload_ids.upload_id(digits, context.meta.view.federation())
-    protection = protect(context.keys, row, key, encryption, headers)
-    sealing = protection.sealing()
-    encoded = kept_headers(context, headers, initiator=access.initiator(headers))
+    protection = choose_protection(context.keys, row, key, encryption, headers)
+    sealing = protection.key_envelope()
+    encoded = encode_stored_headers(context, headers, initiator=access.initiator(headers))
     require_storable(context, checksum_kind)
-    checksum = wanted_text(checksum_kind, composite=checksum_composite)
+    checksum = encode_checksum_spec(checksum_kind, composite=checksum_composite)
     receipt = await propose(
         context,
         row,
@@ -130,19 +147,19 @@ async def put_part(
     deadline: float,
 ) -> PartInfo:
     """Stores one part. A missing upload fails before any data is stored. See `Uploads.put_part` for the errors."""
-    row, pending = await upload_for_part(context, caller, bucket, key, upload_id, number, deadline=deadline)
+    row, pending = await prepare_part_upload(context, caller, bucket, key, upload_id, number, deadline=deadline)
     await context.keys.load(object_encryption(pending.sealing).named_key)
     unsealer = Unsealer(context.keys, row, key, pending.sealing, b"" if encryption is None else encryption.customer_key)
     part_encryption = _check_part_encryption(pending, encryption)
     await context.quotas.admit_part(row, body.length or 0, deadline=deadline)
     salt = new_stream_salt() if pending.sealing else b""
     headers = decode_headers(pending.headers)
-    packer = partial(unsealer.packer, packing_level(row, headers), salt)
+    packer = partial(unsealer.packer, choose_compression_level(row, headers), salt)
     target = Target(row, key, headers.storage_class)
     upload = Upload(context, target, packer, inline=False, short_blocks=True, deadline=deadline)
-    body = with_checksum(context, body, parse_wanted(pending.checksum)[0])
-    stored = await upload.run(screened_part(context, pending, body))
-    checksum, deadline = storable(context, body.checksum()), upload.deadline
+    body = with_checksum(context, body, parse_checksum_spec(pending.checksum)[0])
+    stored = await upload.run(screen_part_body(context, pending, body))
+    checksum, deadline = checksum_if_supported(context, body.checksum()), upload.deadline
     staged = stored.staged or context.meta.random_id()
 
     def command(current: BucketRow) -> commands.PutPart:
@@ -161,7 +178,7 @@ async def put_part(
             storage_class=headers.storage_class,
         )
 
-    receipt = await upload.named_by(propose(context, row, command, deadline=deadline))
+    receipt = await upload.commit_or_discard(propose(context, row, command, deadline=deadline))
     if encryption is not None and encryption.customer_key and is_screened(context, bucket, key, headers):
         _, neighbors, _ = await _read_parts(
             context, bucket, key, upload_id, after=max(0, number - 2), limit=3, deadline=deadline
@@ -186,7 +203,7 @@ def _check_part_encryption(upload: UploadRow, requested: Encryption | None) -> E
     return encryption
 
 
-async def upload_for_part(
+async def prepare_part_upload(
     context: Context, caller: Caller, bucket: str, key: str, upload_id: str, number: int, *, deadline: float
 ) -> tuple[BucketRow, UploadRow]:
     """Checks that the caller may upload this part, and returns the bucket and upload rows."""
@@ -223,8 +240,8 @@ async def complete_upload(
     upload = upload_info(pending)
     if claim.customer_key or upload.checksum_kind is not None:  # as in S3, checksums need the key again
         check_customer_key(context.keys, row, key, pending.sealing, claim.customer_key)
-    parts, claim = without_unstorable(context, parts, claim)
-    assembled = await in_turns(complete(upload, parts, stored, claim))
+    parts, claim = drop_unsupported_checksums(context, parts, claim)
+    assembled = await run_in_steps(complete(upload, parts, stored, claim))
     chosen, headers = [stored[part.number] for part in assembled.chosen], decode_headers(pending.headers)
     await _check_content(context, row, pending, chosen, claim.customer_key, deadline=deadline)
     receipt = await propose(
@@ -288,7 +305,7 @@ async def _replay_completion(
     if completed is None or completed.etag != composite_etag([part.etag for part in parts]):
         raise _no_such_upload(bucket, key, upload_id)
     if is_draft(completed.version):
-        pact, writes = context.meta.view.pact(bucket), plugged(context.regions.strong_writes)
+        pact, writes = context.meta.view.strong_config(bucket), require_port(context.regions.strong_writes)
         if pact is None:
             raise _no_such_upload(bucket, key, upload_id)
         await writes.resume(pact, row, key, completed.version, shard_precondition(precondition), deadline=deadline)
@@ -321,7 +338,7 @@ async def abort_upload(
     context: Context, caller: Caller, bucket: str, key: str, upload_id: str, *, deadline: float
 ) -> None:
     """Discards an incomplete upload. Raises NotFound objects.no_such_upload."""
-    access = await visit(context, caller, bucket, deadline=deadline)
+    access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     if access.rules is not None:
         row = (await context.meta.read(GetUpload(bucket=bucket, key=key, upload=upload_id), deadline=deadline)).upload
         access.require_upload(Action.ABORT_MULTIPART_UPLOAD, key, row)
@@ -341,7 +358,7 @@ async def list_parts(
     deadline: float,
 ) -> PartPage:
     """Returns one page of an upload's parts. Raises NotFound objects.no_such_upload."""
-    access = await visit(context, caller, bucket, deadline=deadline)
+    access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     try:
         upload, rows, truncated = await _read_parts(
             context, bucket, key, upload_id, after=after, limit=min(limit, PARTS_PER_LOOK), deadline=deadline

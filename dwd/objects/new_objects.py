@@ -23,9 +23,9 @@ from dwd.objects.at_rest import bucket_encryption
 from dwd.objects.authorisation import BucketAccess
 from dwd.objects.context import Context
 from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, OPTIONS_VERSION, decode_options
-from dwd.objects.documents import known_document, require_known
+from dwd.objects.documents import cached_document, require_control_version
 from dwd.objects.encryption import Encryption, EncryptionMode, KmsOptions
-from dwd.objects.grantees import list_wanted
+from dwd.objects.grantees import resolve_requested_acl
 from dwd.objects.values import Caller, ObjectHeaders
 
 
@@ -42,7 +42,7 @@ async def admit(
 ) -> ObjectHeaders:
     """Authorizes a write to `key`, and returns the headers to store, including the owner and ACL.
 
-    `wish` is the requested ACL. Raises PermissionDenied and the errors of `list_wanted`.
+    `wish` is the requested ACL. Raises PermissionDenied and the errors of `resolve_requested_acl`.
     """
     at.require(Action.PUT_OBJECT, key, said=said)
     if headers.tags:
@@ -51,7 +51,7 @@ async def admit(
         at.require(Action.PUT_OBJECT_RETENTION, key)
     if headers.lock is not None and headers.lock.hold:
         at.require(Action.PUT_OBJECT_LEGAL_HOLD, key)
-    if at.caller.rights is not None and grants_more(wish, at.row.owner):
+    if at.caller.rights is not None and grants_to_others(wish, at.row.owner):
         at.require(Action.PUT_OBJECT_ACL, key)
     if encryption is not None or headers.kms is not None or at.row.at_rest.named_key:
         kms = _admit_encryption(context, at.row, encryption or bucket_encryption(at.row), headers.kms or KmsOptions())
@@ -70,7 +70,7 @@ def _admit_encryption(
 
     Raises PermissionDenied, InvalidArgument or Unavailable.
     """
-    options = decode_options(known_document(context, row.name, ENCRYPTION_OPTIONS))
+    options = decode_options(cached_document(context, row.name, ENCRYPTION_OPTIONS))
     if encryption.mode is EncryptionMode.CUSTOMER_KEY and options.blocks_customer_keys:
         raise PermissionDenied("objects.access_denied", "the bucket's encryption configuration blocks SSE-C")
     if encryption.mode is not EncryptionMode.NAMED_KEY:
@@ -79,7 +79,7 @@ def _admit_encryption(
         return None
     bucket_key = options.bucket_key if requested.bucket_key is None else requested.bucket_key
     if requested.context:
-        require_known(context, OPTIONS_VERSION)
+        require_control_version(context, OPTIONS_VERSION)
     elif not bucket_key or context.meta.version(CONTROL_GROUP) < OPTIONS_VERSION:
         return None  # release 1.1 accepts the flag without keeping it, and such writes must work during an upgrade
     return KmsOptions(context=requested.context, bucket_key=bucket_key)
@@ -96,8 +96,8 @@ async def _apply_ownership(
     owner = _choose_owner(access.caller, rules, requested_acl)
     acl = canned_acl(Canned.PRIVATE, owner, rules.owner)
     if requested_acl is not None:
-        acl = await list_wanted(context, rules, requested_acl, owner, deadline=deadline)
-    return replace(headers, access=access_of(ObjectRules(owner=owner, acl=acl), rules.owner))
+        acl = await resolve_requested_acl(context, rules, requested_acl, owner, deadline=deadline)
+    return replace(headers, access=encode_access(ObjectRules(owner=owner, acl=acl), rules.owner))
 
 
 def _choose_owner(caller: Caller, rules: BucketRules, acl: AclSpec | None) -> str:
@@ -105,7 +105,9 @@ def _choose_owner(caller: Caller, rules: BucketRules, acl: AclSpec | None) -> st
 
     Objects that roles and anonymous callers write belong to the bucket's owner, so that someone can use them.
     """
-    is_transferred = rules.ownership is Ownership.PREFERRED and acl is not None and gives_it_away(acl, rules.owner)
+    is_transferred = (
+        rules.ownership is Ownership.PREFERRED and acl is not None and is_owner_full_control(acl, rules.owner)
+    )
     return rules.owner if is_transferred or not caller.user or caller.user.startswith(ROLE) else caller.user
 
 
@@ -116,21 +118,21 @@ def _changes_nothing(acl: AclSpec, caller: Caller, bucket_owner: str) -> bool:
     the bucket's owner or a caller with policies.
     """
     may_say_private = caller.user == bucket_owner or caller.rights is not None
-    return gives_it_away(acl, bucket_owner) or (acl.canned is Canned.PRIVATE and may_say_private)
+    return is_owner_full_control(acl, bucket_owner) or (acl.canned is Canned.PRIVATE and may_say_private)
 
 
-def grants_more(wish: AclSpec | None, bucket_owner: str) -> bool:
+def grants_to_others(wish: AclSpec | None, bucket_owner: str) -> bool:
     """Returns whether the ACL grants access to anyone but the owners of the object and the bucket."""
-    return wish is not None and wish.canned is not Canned.PRIVATE and not gives_it_away(wish, bucket_owner)
+    return wish is not None and wish.canned is not Canned.PRIVATE and not is_owner_full_control(wish, bucket_owner)
 
 
-def gives_it_away(wish: AclSpec, bucket_owner: str) -> bool:
+def is_owner_full_control(wish: AclSpec, bucket_owner: str) -> bool:
     """Returns whether the ACL only gives the bucket's owner full control."""
     if wish.canned is not None:
         return wish.canned is Canned.BUCKET_OWNER_FULL_CONTROL
     return wish.grants == (Grant(bucket_owner, Permission.FULL_CONTROL),)
 
 
-def access_of(rules: ObjectRules, bucket_owner: str) -> str:
+def encode_access(rules: ObjectRules, bucket_owner: str) -> str:
     """Encodes an object's owner and ACL for its headers. The default encodes as an empty string."""
     return "" if rules == decode_object("", bucket_owner) else encode_object(rules)

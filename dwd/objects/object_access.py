@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from dwd.base.errors import Conflict
 from dwd.meta.core.shard.queries import HeadObject
-from dwd.net.middleware.current import changed
+from dwd.net.middleware.current import record_audit_change
 from dwd.objects.access.acl import AclSpec
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import Decision, ObjectRules, decide_on_cluster
@@ -18,25 +18,25 @@ from dwd.objects.access.facts import NOTHING_SAID, Said, list_absent_keys
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.stored_format import decode_object
 from dwd.objects.access_port import OwnedAcl
-from dwd.objects.authorisation import BucketAccess, add_node_facts, request_of, visit
-from dwd.objects.consistency import look
+from dwd.objects.authorisation import BucketAccess, add_node_facts, build_access_request, load_bucket_access
+from dwd.objects.consistency import read_at_consistency_level
 from dwd.objects.context import Context, bucket_row
 from dwd.objects.core.headers import decode_headers
-from dwd.objects.grantees import list_wanted
-from dwd.objects.new_objects import access_of, gives_it_away
+from dwd.objects.grantees import resolve_requested_acl
+from dwd.objects.new_objects import encode_access, is_owner_full_control
 from dwd.objects.values import Caller, ObjectHeaders
-from dwd.objects.version_ids import latest_version, wanted_version
-from dwd.objects.versions import describe
+from dwd.objects.version_ids import latest_version, resolve_requested_version
+from dwd.objects.versions import update_headers
 
 
-async def acl(
+async def get_object_acl(
     context: Context, caller: Caller, bucket: str, key: str, *, version: str = "", deadline: float
 ) -> OwnedAcl:
-    access = await visit(context, caller, bucket, deadline=deadline)
-    name = await wanted_version(context, access.row, key, version, deadline=deadline)
+    access = await load_bucket_access(context, caller, bucket, deadline=deadline)
+    name = await resolve_requested_version(context, access.row, key, version, deadline=deadline)
     query = HeadObject(bucket=bucket, key=key, version=name)
-    answer = await look(context, access, key, query.version, query, deadline=deadline)
-    row = access.found(Action.GET_OBJECT_ACL, key, answer, version=version)
+    answer = await read_at_consistency_level(context, access, key, query.version, query, deadline=deadline)
+    row = access.authorize_object(Action.GET_OBJECT_ACL, key, answer, version=version)
     rules = await context.rules.of(access.row)
     enforced = rules.ownership is Ownership.ENFORCED
     object_rules = decode_object("" if enforced else decode_headers(row.headers).access, rules.owner)
@@ -46,16 +46,16 @@ async def acl(
 async def set_acl(
     context: Context, caller: Caller, bucket: str, key: str, wish: AclSpec, *, version: str = "", deadline: float
 ) -> None:
-    access = await visit(context, caller, bucket, deadline=deadline)
-    name = await wanted_version(context, access.row, key, version, deadline=deadline)
+    access = await load_bucket_access(context, caller, bucket, deadline=deadline)
+    name = await resolve_requested_version(context, access.row, key, version, deadline=deadline)
     query = HeadObject(bucket=bucket, key=key, version=name)
-    answer = await look(context, access, key, query.version, query, deadline=deadline)
-    row = access.found(Action.PUT_OBJECT_ACL, key, answer, version=version)
+    answer = await read_at_consistency_level(context, access, key, query.version, query, deadline=deadline)
+    row = access.authorize_object(Action.PUT_OBJECT_ACL, key, answer, version=version)
     rules = await context.rules.of(access.row)
-    if rules.ownership is Ownership.ENFORCED and gives_it_away(wish, rules.owner):
+    if rules.ownership is Ownership.ENFORCED and is_owner_full_control(wish, rules.owner):
         return  # already in effect; clients that copy ACLs with objects send this
     owner = decode_object(decode_headers(row.headers).access, rules.owner).owner
-    new_acl = await list_wanted(context, rules, wish, owner, deadline=deadline)
+    new_acl = await resolve_requested_acl(context, rules, wish, owner, deadline=deadline)
     before = decode_headers(row.headers)
 
     def change(headers: ObjectHeaders) -> ObjectHeaders:
@@ -63,12 +63,12 @@ async def set_acl(
         before = headers
         if decode_object(headers.access, rules.owner).owner != owner:
             raise Conflict("objects.object_replaced", "the object was overwritten concurrently")
-        return replace(headers, access=access_of(ObjectRules(owner=owner, acl=new_acl), rules.owner))
+        return replace(headers, access=encode_access(ObjectRules(owner=owner, acl=new_acl), rules.owner))
 
-    await describe(
+    await update_headers(
         context, caller, bucket, key, change, version=version, action=Action.PUT_OBJECT_ACL, deadline=deadline
     )
-    changed("acl", before.access, change(before).access)
+    record_audit_change("acl", before.access, change(before).access)
 
 
 async def explain(
@@ -84,7 +84,7 @@ async def explain(
     """Returns the access decision that the request would get, given the object's current state."""
     caller = add_node_facts(context, caller)
     if action.on_cluster:
-        decision = decide_on_cluster(request_of(caller, action, bucket, said=said))
+        decision = decide_on_cluster(build_access_request(caller, action, bucket, said=said))
         policies = [caller.rights.attached, *caller.rights.limits] if caller.rights else []
     else:
         row, headers = await bucket_row(context, bucket, deadline=deadline), None

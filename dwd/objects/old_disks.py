@@ -13,7 +13,7 @@ BEHIND = "region-behind"
 """The kind of the records that list the peer clusters that this region must catch up with."""
 
 
-def old_disks(own: Region, peer: Region) -> Unavailable:
+def old_disks_error(own: Region, peer: Region) -> Unavailable:
     """Returns the error for requests that arrive while this region is catching up with the peer."""
     return Unavailable(
         "geo.old_disks",
@@ -27,4 +27,4 @@ def require_caught_up(view: ControlView, federation: Federation) -> None:
     for record in view.records(f"{BEHIND}/"):
         for peer in federation.peers():
             if record.path.endswith(peer.cluster):
-                raise old_disks(federation.own, peer)
+                raise old_disks_error(federation.own, peer)

@@ -13,7 +13,7 @@ from dwd.meta.core.shard.queries import GetUpload
 from dwd.objects.access.actions import Action
 from dwd.objects.access.facts import NOT_CREATING, NOTHING_SAID, Said
 from dwd.objects.at_rest import bucket_encryption, object_encryption
-from dwd.objects.authorisation import visit
+from dwd.objects.authorisation import load_bucket_access
 from dwd.objects.context import Context
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import Caller
@@ -32,7 +32,7 @@ async def authorize_part(
 
     Reads the upload only if a policy has a condition on encryption.
     """
-    access = await visit(context, caller, bucket, deadline=deadline)
+    access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     operation, policies = NOTHING_SAID if completes else NOT_CREATING, access.list_policies()
     if all(policy.keys.isdisjoint(_NO_HEADERS) for policy in policies):
         access.require(Action.PUT_OBJECT, key, said=operation)

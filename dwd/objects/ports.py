@@ -39,7 +39,7 @@ from dwd.objects.values import (
     Sighting,
     VersionPage,
     VersionRequest,
-    as_copied,
+    inherit_headers,
 )
 from dwd.runtime.files import Buffer
 
@@ -373,7 +373,7 @@ class Objects(Uploads, Protocol):
         bucket: str,
         key: str,
         *,
-        headers: Callable[[ObjectHeaders], ObjectHeaders] = as_copied,
+        headers: Callable[[ObjectHeaders], ObjectHeaders] = inherit_headers,
         checksum: ChecksumKind | None = None,
         precondition: Precondition = NO_CONDITION,
         encryption: Encryption | None = None,

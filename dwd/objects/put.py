@@ -10,18 +10,18 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import classes, commands, versions
 from dwd.objects.access.acl import AclSpec
-from dwd.objects.at_rest import Protection, protect
-from dwd.objects.authorisation import visit
-from dwd.objects.checksum_support import storable
+from dwd.objects.at_rest import Protection, choose_protection
+from dwd.objects.authorisation import load_bucket_access
+from dwd.objects.checksum_support import checksum_if_supported
 from dwd.objects.consistency import begin_write, end_write
-from dwd.objects.content_checks import validated
+from dwd.objects.content_checks import with_validation
 from dwd.objects.context import Context, lock_for, propose
 from dwd.objects.core.checksums import checksum_text
-from dwd.objects.core.headers import encode_headers, needs_version
+from dwd.objects.core.headers import encode_headers, needs_extended_format
 from dwd.objects.core.names import NEW_KEY, version_name
-from dwd.objects.documents import require_known
+from dwd.objects.documents import require_control_version
 from dwd.objects.encryption import Encryption
-from dwd.objects.idempotency import first_receipt, once_for
+from dwd.objects.idempotency import await_original_receipt, build_dedup_token
 from dwd.objects.new_objects import admit
 from dwd.objects.regions_port import Majority
 from dwd.objects.upload import Stored, Target, Upload
@@ -50,16 +50,16 @@ async def put(
     """Stores an object. Raises InvalidArgument for a key that S3 does not allow; see also `Objects.put`."""
     row, headers = await _authorize_put(context, caller, bucket, key, headers, acl, encryption, deadline=deadline)
     majority = await begin_write(context, caller, row, key, blind=precondition == NO_CONDITION, deadline=deadline)
-    body = await validated(context, row, key, headers, body, deadline=deadline)
-    encoded = kept_headers(context, headers)
-    protection = protect(context.keys, row, key, encryption, headers)
+    body = await with_validation(context, row, key, headers, body, deadline=deadline)
+    encoded = encode_stored_headers(context, headers)
+    protection = choose_protection(context.keys, row, key, encryption, headers)
     target = Target(row, key, headers.storage_class)
     upload = Upload(context, target, protection.packer, batcher=context.batcher, short_blocks=True, deadline=deadline)
     stored = await upload.run(body)
     if majority is not None and upload.deadline - deadline > RENEW_MAJORITY_SECONDS:
         majority = await _renew_majority(context, caller, target, upload)
     deadline = upload.deadline
-    checksum, (inline, sealing) = storable(context, body.checksum()), protection.seal(stored.inline)
+    checksum, (inline, sealing) = checksum_if_supported(context, body.checksum()), protection.seal(stored.inline)
 
     def command(row: BucketRow) -> commands.PutObject:
         return commands.PutObject(
@@ -84,8 +84,10 @@ async def put(
         )
 
     request_fields = (stored.size, stored.etag, encoded, precondition.if_match, precondition.if_none_match)
-    once = once_for(caller, idempotency_key, row, key, "put", *request_fields)
-    receipt = await first_receipt(upload.commit(lambda: propose(context, row, command, deadline=deadline, once=once)))
+    once = build_dedup_token(caller, idempotency_key, row, key, "put", *request_fields)
+    receipt = await await_original_receipt(
+        upload.commit(lambda: propose(context, row, command, deadline=deadline, once=once))
+    )
     await end_write(majority, receipt.version_id)
     return _build_object_info(protection, stored, headers, checksum, receipt)
 
@@ -131,14 +133,14 @@ async def _authorize_put(
     """Returns the bucket and the headers to keep, if the caller may write that key."""
     NEW_KEY.check(key)
     context.gate.require_open()
-    access = await visit(context, caller, bucket, deadline=deadline)
+    access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     return access.row, await admit(context, access, key, headers, acl, encryption, deadline=deadline)
 
 
-def kept_headers(context: Context, headers: ObjectHeaders, *, initiator: str = "") -> bytes:
+def encode_stored_headers(context: Context, headers: ObjectHeaders, *, initiator: str = "") -> bytes:
     """Encodes the headers for storage. Raises Unavailable if some node may be too old to understand them."""
-    if needs_version(headers, initiator):
-        require_known(context, classes.VERSION if headers.storage_class else versions.VERSION)
+    if needs_extended_format(headers, initiator):
+        require_control_version(context, classes.VERSION if headers.storage_class else versions.VERSION)
     return encode_headers(headers, initiator=initiator)
 
 

@@ -103,7 +103,7 @@ class PutBatcher:
         finally:
             self._on_batch_written(batch_key)
 
-    def give_up(self, seat: BatchEntry) -> None:
+    def release_entry(self, seat: BatchEntry) -> None:
         """Records that no command will ever refer to the entry. Releasing the last entry discards the block."""
         seat.taken.discard(seat.start)
         if not seat.taken:
@@ -150,7 +150,7 @@ class PutBatcher:
         data, owner = b"".join([put.data for put in puts]), Owner(bucket=batch_key.bucket, key=puts[0].key)
         deadline = min(put.deadline for put in puts)
         try:
-            with tracing.shared("objects.write_bundle", [put.span for put in puts]):
+            with tracing.record_shared_span("objects.write_bundle", [put.span for put in puts]):
                 stored = await self._blocks.write(data, policy=batch_key.policy, owner=owner, deadline=deadline)
         except DwError:
             return

@@ -30,7 +30,7 @@ from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.rows import Room, Usage
 from dwd.meta.core.tx import INTEGER_MAX
-from dwd.meta.usage import buckets_of, by_shard, conflict_bytes_in, usage_in
+from dwd.meta.usage import buckets_of, conflict_bytes_in, group_buckets_by_shard, usage_in
 
 FRESH_SECONDS = 1.0
 LOOK_SECONDS = 5.0
@@ -72,9 +72,9 @@ class Quotas:
         self._map_epoch = 0
         """Usage is cached by shard, so it is valid only for this shard map epoch."""
         self.abroad: Callable[[Sequence[str], float], Awaitable[dict[str, Usage | None]]] | None = None
-        """Fetches usage in other regions. Set later to `dwd.regions.replication.remote_usage.RemoteUsage.abroad`."""
+        """Fetches usage in other regions. Set later to `dwd.regions.replication.remote_usage.RemoteUsage.read_remote_usage`."""
 
-    async def room_for(
+    async def compute_shard_limit(
         self, row: BucketRow, key: str, *, replica: bool = False, resolving: bool = False, deadline: float
     ) -> Room | None:
         """Returns the bucket's size limit in the key's shard, or None if no quota applies."""
@@ -82,7 +82,7 @@ class Quotas:
         federal = not replica and view.federation() is not None
         with_conflicts = federal and not resolving
         for holder, name in ((Holder.BUCKET, row.name), (Holder.USER, row.owner)):
-            own, shared = view.quota(holder, name), view.federal_quota(holder, name) if federal else NO_QUOTA
+            own, shared = view.quota(holder, name), view.federation_quota(holder, name) if federal else NO_QUOTA
             if own is shared is NO_QUOTA:
                 continue
             is_single_shard = holder is Holder.BUCKET and shared is NO_QUOTA and len(self._meta.holders(name)) == 1
@@ -102,14 +102,14 @@ class Quotas:
             return None
         return Room(bytes=min(budget.bytes for budget in budgets), objects=min(budget.objects for budget in budgets))
 
-    def explain(self, error: PermissionDenied, row: BucketRow) -> PermissionDenied:
+    def annotate_error(self, error: PermissionDenied, row: BucketRow) -> PermissionDenied:
         """Adds the size of conflict records to a quota error, because no listing shows them.
 
         The size goes into the message, which is all that S3 clients see.
         """
         view, size = self._meta.view, 0
         for holder in ((Holder.BUCKET, row.name), (Holder.USER, row.owner)):
-            if holder in self._usage_cache and (view.quota(*holder).bytes or view.federal_quota(*holder).bytes):
+            if holder in self._usage_cache and (view.quota(*holder).bytes or view.federation_quota(*holder).bytes):
                 size = max(size, self._usage_cache[holder].conflict_bytes)
         if error.code != "meta.quota_exceeded" or not size:
             return error
@@ -119,7 +119,7 @@ class Quotas:
     async def admit_part(self, row: BucketRow, size: int, *, deadline: float) -> None:
         """Raises PermissionDenied meta.quota_exceeded where unfinished uploads leave no space for a part."""
         for holder, name in ((Holder.BUCKET, row.name), (Holder.USER, row.owner)):
-            limits = (self._meta.view.quota(holder, name).bytes, self._meta.view.federal_quota(holder, name).bytes)
+            limits = (self._meta.view.quota(holder, name).bytes, self._meta.view.federation_quota(holder, name).bytes)
             bytes_max = BLOCKS_SHARE * min(filter(None, limits), default=0)
             if bytes_max and (await self._load_usage(holder, name, deadline)).packed + size > bytes_max:
                 raise PermissionDenied(
@@ -164,7 +164,7 @@ class Quotas:
                 return cached.held.get(group, {})
 
         buckets = [name] if holder is Holder.BUCKET else await buckets_of(self._meta, name)
-        buckets_by_shard = by_shard(self._meta, buckets)
+        buckets_by_shard = group_buckets_by_shard(self._meta, buckets)
         answers, conflicts = await asyncio.gather(
             asyncio.gather(*(read_shard_usage(group, names) for group, names in buckets_by_shard.items())),
             asyncio.gather(
@@ -176,7 +176,7 @@ class Quotas:
         cached.bytes = sum(usage.bytes for answer in answers for usage in answer.values())
         cached.objects = sum(usage.objects for answer in answers for usage in answer.values())
         cached.packed = sum(usage.packed for answer in answers for usage in answer.values())
-        if self.abroad is not None and self._meta.view.federal_quota(holder, name) is not NO_QUOTA:
+        if self.abroad is not None and self._meta.view.federation_quota(holder, name) is not NO_QUOTA:
             with suppress(DwError):
                 remote = (await self.abroad(buckets, deadline)).items()
                 cached.abroad = {

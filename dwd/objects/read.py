@@ -34,8 +34,8 @@ from dwd.meta.core.shard.queries import GetBlocks, GetObject, GetPartBounds, Hea
 from dwd.meta.core.shard.rows import ObjectRow, PlacedBlock
 from dwd.objects.access.actions import Action
 from dwd.objects.at_rest import Unsealer, check_customer_key, object_encryption
-from dwd.objects.authorisation import visit
-from dwd.objects.consistency import look
+from dwd.objects.authorisation import load_bucket_access
+from dwd.objects.consistency import read_at_consistency_level
 from dwd.objects.context import Context, object_info
 from dwd.objects.core.checksums import parse_checksum
 from dwd.objects.core.ranges import ByteRange, RangeRequest, resolve
@@ -43,9 +43,9 @@ from dwd.objects.moved_blocks import find_moved
 from dwd.objects.ports import STEP_SECONDS
 from dwd.objects.read_spans import Span, SpanQueue, read_remote_spans
 from dwd.objects.read_through import RemoteAnswer
-from dwd.objects.replication import status_of
+from dwd.objects.replication import read_replication_status
 from dwd.objects.values import Caller, Checksum, ObjectInfo, ReplicationStatus
-from dwd.objects.version_ids import wanted_version
+from dwd.objects.version_ids import resolve_requested_version
 from dwd.runtime.budget import LEND_SECONDS
 from dwd.runtime.files import Buffer
 
@@ -77,16 +77,16 @@ async def head(
 ) -> ObjectInfo:
     """Returns an object's metadata if the caller is allowed `action`. Only GET_OBJECT needs the SSE-C key.
 
-    Raises the errors of `BucketAccess.found`, then those of `Unsealer`.
+    Raises the errors of `BucketAccess.authorize_object`, then those of `Unsealer`.
     """
-    access = await visit(context, caller, bucket, deadline=deadline)
-    name = await wanted_version(context, access.row, key, version, deadline=deadline)
+    access = await load_bucket_access(context, caller, bucket, deadline=deadline)
+    name = await resolve_requested_version(context, access.row, key, version, deadline=deadline)
     query = HeadObject(bucket=bucket, key=key, version=name)
-    answer = await look(context, access, key, query.version, query, deadline=deadline)
-    row = access.found(action, key, answer, version=version)
+    answer = await read_at_consistency_level(context, access, key, query.version, query, deadline=deadline)
+    row = access.authorize_object(action, key, answer, version=version)
     if action is Action.GET_OBJECT and (customer_key or row.sealing):
         check_customer_key(context.keys, access.row, key, row.sealing, customer_key)
-    return object_info(row, replication=await status_of(context, row, deadline=deadline))
+    return object_info(row, replication=await read_replication_status(context, row, deadline=deadline))
 
 
 async def open_object(
@@ -104,15 +104,15 @@ async def open_object(
 ) -> Reader:
     """Opens an object for reading. `copied` means that it is the source of a copy.
 
-    Raises InvalidArgument objects.range_not_satisfiable or objects.no_such_part, and the errors of `BucketAccess.found`
+    Raises InvalidArgument objects.range_not_satisfiable or objects.no_such_part, and the errors of `BucketAccess.authorize_object`
     and `Unsealer`.
     """
-    access = await visit(context, caller, bucket, source=copied, deadline=deadline)
-    version_id = await wanted_version(context, access.row, key, version, deadline=deadline)
+    access = await load_bucket_access(context, caller, bucket, source=copied, deadline=deadline)
+    version_id = await resolve_requested_version(context, access.row, key, version, deadline=deadline)
     part: PartBounds | None = None
     if part_number is not None:
         bounds = GetPartBounds(bucket=bucket, key=key, number=part_number, version=version_id)
-        part = (await look(context, access, key, version_id, bounds, deadline=deadline)).part
+        part = (await read_at_consistency_level(context, access, key, version_id, bounds, deadline=deadline)).part
         wanted = None if part is None else RangeRequest(first=part.offset, last=part.offset + part.size - 1)
     query = GetObject(
         bucket=bucket,
@@ -123,14 +123,14 @@ async def open_object(
         limit=BLOCKS_PER_LOOK,
         version=version_id,
     )
-    answer = await look(context, access, key, query.version, query, deadline=deadline)
-    row = access.found(Action.GET_OBJECT, key, answer, version=version)
+    answer = await read_at_consistency_level(context, access, key, query.version, query, deadline=deadline)
+    row = access.authorize_object(Action.GET_OBJECT, key, answer, version=version)
     if part_number is not None and part is None:
         raise InvalidArgument("objects.no_such_part", f"{bucket}/{key} has no part {part_number}")
     if row.sealing:
         await context.keys.load(object_encryption(row.sealing).named_key)
     unsealer = Unsealer(context.keys, access.row, key, row.sealing, customer_key)
-    status = await status_of(context, row, deadline=deadline)
+    status = await read_replication_status(context, row, deadline=deadline)
     if part is None:
         return Reader(context, row, answer, resolve(wanted, row.size), unsealer, replication=status)
     if part.etag not in {"", row.etag}:
@@ -178,7 +178,7 @@ class Reader:
         return self._row.version
 
     @property
-    def seen(self) -> LogIndex:
+    def changed_index(self) -> LogIndex:
         """The log index of the last change to the version's metadata."""
         return self._row.changed
 
@@ -252,7 +252,7 @@ class Reader:
                 await self._context.pins.load_before_merge(pin.rest)
             while spans or queue.position < end:
                 while queue.position < end and (
-                    not spans or ((len(spans) < SPANS_MAX or queue.may_widen()) and queue.may_read_ahead())
+                    not spans or ((len(spans) < SPANS_MAX or queue.may_prefetch_more()) and queue.may_read_ahead())
                 ):
                     if pin.rest and not queue.blocks:
                         page = await self._retry_if_begun(queue.position, partial(pin.rest.read_page, queue.position))
@@ -300,7 +300,7 @@ class Reader:
             if span.tier:
                 self._context.budgets.held.record_tier_read(span.tier, span.length, span.tier_seconds)
         if span.lease is not None:
-            span.lease.keep()
+            span.lease.cancel_lending()
         return list(pieces)
 
     async def _retry_if_begun(self, position: int, step: Callable[[], Awaitable[T]]) -> T:
@@ -321,7 +321,7 @@ class Reader:
         start = placed.start + position - placed.offset
         end = start + length
         deadline = self._compute_step_deadline()
-        packed = self._unsealer.block(
+        packed = self._unsealer.block_decoder(
             packing=stored.packing,
             length=stored.length,
             plain_length=stored.plain_length,
@@ -349,7 +349,7 @@ class Reader:
             stored = placed.owned.stored
             lend_after = 0.0 if is_remote_tier(stored.profile) else LEND_SECONDS  # local reads wait for no tier
             try:
-                async with self._context.budgets.reading.holding(
+                async with self._context.budgets.reading.hold(
                     end - start, deadline=deadline, line=self, lend_after=lend_after
                 ):
                     return await read_member(

@@ -52,7 +52,7 @@ class Span:
             self.fetching.cancel()
             self.fetching = None
         if self.lease is not None:
-            self.lease.give()
+            self.lease.release()
 
 
 class SpanQueue:
@@ -88,7 +88,7 @@ class SpanQueue:
     def may_read_ahead(self) -> bool:
         return not (self._pace and self._pace.span_bytes) and self._held.may_read_ahead()
 
-    def may_widen(self) -> bool:
+    def may_prefetch_more(self) -> bool:
         """Returns whether a remote tier's request window and the free memory allow one more span in flight."""
         return self._window is not None and len(self.spans) < self._window.size and self._held.has_spare(BLOCK_BYTES)
 
@@ -171,7 +171,7 @@ async def read_remote_spans(
                 del pieces
             finally:
                 if lease is not None:
-                    lease.give()
+                    lease.release()
 
 
 @dataclass(slots=True)
@@ -206,7 +206,7 @@ class _RemoteBlocks:
         try:
             return await block.fetching, block.lease
         except BaseException:
-            block.lease.give()
+            block.lease.release()
             raise
 
     async def aclose(self) -> None:
@@ -232,4 +232,4 @@ class _RemoteBlocks:
         while self._ahead:
             block = self._ahead.pop()
             block.fetching.cancel()
-            block.lease.give()
+            block.lease.release()

@@ -28,7 +28,7 @@ from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.view import ControlView
 from dwd.objects.context import Context
-from dwd.objects.regions_port import BORROWED, RemoteSource, plugged
+from dwd.objects.regions_port import BORROWED, RemoteSource, require_port
 
 A = TypeVar("A")
 
@@ -44,7 +44,7 @@ def open_seeding(view: ControlView, own: Region, settings: Replication, bucket: 
     """Returns the name of the bucket's unfinished initial copy to this region, or an empty string."""
     if not (own.joined_unix_ms or settings.added):
         return ""
-    name = settings.seeding(own, view.shared_bucket(bucket))
+    name = settings.seeding_name(own, view.shared_bucket_id(bucket))
     return name if name and view.documents(bucket).get(SEEDED) != name.encode() else ""
 
 
@@ -68,7 +68,7 @@ async def find_remote(
         if writing and (await context.meta.read(query, deadline=deadline)).object is not None:
             return None
     must_confirm = writing or seeding or settings.is_filtered(federation.own)
-    return await plugged(context.regions.lenders).find(
+    return await require_port(context.regions.lenders).find(
         federation, row, key, version, surely=must_confirm, deadline=deadline
     )
 

@@ -205,7 +205,7 @@ class RegionPorts:
                 raise Unavailable("geo.starting", STARTING, hint="try again") from None
 
 
-def plugged(port: P | None) -> P:
+def require_port(port: P | None) -> P:
     """Returns a port of `RegionPorts`. Raises Unavailable if it is unset because the node is still starting."""
     if port is None:
         raise Unavailable("geo.starting", "this node has not connected to other regions yet", hint="try again")

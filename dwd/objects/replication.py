@@ -18,11 +18,11 @@ from dwd.meta.core.shard.replication.queries import DeliveryAnswer, GetDelivery
 from dwd.meta.core.shard.replication.rows import Slot
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects.access.actions import Action
-from dwd.objects.authorisation import bucket_for
-from dwd.objects.consistency import elsewhere
+from dwd.objects.authorisation import authorize_bucket
+from dwd.objects.consistency import wrong_region_error
 from dwd.objects.context import Context
-from dwd.objects.documents import document, keep_document, kept_document
-from dwd.objects.regions_port import BORROWED, plugged
+from dwd.objects.documents import get_document, read_document, store_document
+from dwd.objects.regions_port import BORROWED, require_port
 from dwd.objects.values import EVERY_REGION, Caller, ReplicationStatus
 from dwd.runtime.concurrency import for_each_concurrent
 
@@ -31,7 +31,7 @@ DISKS_SECONDS = 3.0
 
 async def destinations(context: Context, caller: Caller, bucket: str, *, deadline: float) -> tuple[Rule, ...]:
     """Returns the bucket's replication rules for other regions. A region without rules gets a match-all rule."""
-    settings = decode_replication(await document(context, caller, bucket, REPLICATION, deadline=deadline))
+    settings = decode_replication(await get_document(context, caller, bucket, REPLICATION, deadline=deadline))
     federation = context.meta.view.federation()
     if federation is None:
         return ()
@@ -45,15 +45,15 @@ async def set_destinations(
     context: Context, caller: Caller, bucket: str, rules: tuple[Rule, ...], *, deadline: float
 ) -> None:
     """Keeps the bucket here and replicates what the rules select. See `Objects.set_destinations` for errors."""
-    row = await bucket_for(context, caller, Action.PUT_REPLICATION_CONFIGURATION, bucket, deadline=deadline)
+    row = await authorize_bucket(context, caller, Action.PUT_REPLICATION_CONFIGURATION, bucket, deadline=deadline)
     federation = context.meta.view.federation()
     if federation is None:
         raise InvalidArgument(
             "geo.no_federation", "replication requires a federation of regions, and this cluster is not in one"
         )
-    before = decode_replication(await kept_document(context, row.name, REPLICATION, deadline=deadline))
+    before = decode_replication(await read_document(context, row.name, REPLICATION, deadline=deadline))
     if not before.holds_all(federation.own):  # else objects would move to a region that was left out on purpose
-        raise elsewhere(federation, before, bucket)
+        raise wrong_region_error(federation, before, bucket)
     if not rules and not before.regions:
         return  # there is no configuration to delete
     peers = [region.name for region in federation.peers()]
@@ -63,24 +63,26 @@ async def set_destinations(
         for name in (peers if rule.region == EVERY_REGION else [rule.region])
         if name != federation.own.name
     )
-    names = checked_regions(federation, (federation.own.name, *(rule.region for rule in rules)))
-    after = replace(before, regions=names, rules=rules).succeeding(before, federation, context.clock.unix_ms())
+    names = validate_data_regions(federation, (federation.own.name, *(rule.region for rule in rules)))
+    after = replace(before, regions=names, rules=rules).as_successor_of(before, federation, context.clock.unix_ms())
     await refuse_stale_copies(context, federation, bucket, before, after, deadline=deadline)
     await refuse_old_disks(context, federation, before, after)
-    await keep_document(context, bucket, REPLICATION, encode_replication(after), deadline=deadline)
+    await store_document(context, bucket, REPLICATION, encode_replication(after), deadline=deadline)
 
 
 async def refuse_stale_copies(
     context: Context, federation: Federation, bucket: str, before: Replication, after: Replication, *, deadline: float
 ) -> None:
     """Raises SafetyRefused geo.stale_copies if a re-added region may have objects whose tombstones have expired."""
-    if stamp_ms(Stamp(context.meta.view.shared_bucket(bucket))) + RECENT_MS > context.clock.unix_ms():
+    if stamp_ms(Stamp(context.meta.view.shared_bucket_id(bucket))) + RECENT_MS > context.clock.unix_ms():
         return
     for region in (
         member for member in federation.charter.members() if after.holds(member) and not before.holds(member)
     ):
         try:
-            finding = "has" if await plugged(context.regions.copies).lie_in(region, bucket, deadline=deadline) else ""
+            finding = (
+                "has" if await require_port(context.regions.copies).lie_in(region, bucket, deadline=deadline) else ""
+            )
         except (Unavailable, DeadlineExceeded):
             finding = "is unreachable and may have"
         if finding:
@@ -113,7 +115,7 @@ async def refuse_old_disks(context: Context, federation: Federation, before: Rep
     pairs = [(region, source) for region in filter(after.holds, holders) for source in leaving if region != source]
     if not pairs:
         return
-    disks, reasons = plugged(context.regions.disks), list[str]()
+    disks, reasons = require_port(context.regions.disks), list[str]()
 
     async def check_pair(pair: tuple[Region, Region]) -> None:
         with suppress(Unavailable, DeadlineExceeded, TimeoutError):
@@ -132,16 +134,16 @@ def serving_url(context: Context, bucket: str) -> str:
     federation = context.meta.view.federation()
     if federation is None or not (settings := context.meta.view.replication(bucket)).redirect:
         return ""
-    strong_config = context.meta.view.pact(bucket)
+    strong_config = context.meta.view.strong_config(bucket)
     fallbacks = [
         region
-        for region in federation.charter.stand_ins(federation.own)
+        for region in federation.charter.rank_failover_targets(federation.own)
         if not strong_config or region.number in strong_config.holders
     ]
     return next((region.s3_url for region in fallbacks if region.s3_url and settings.holds_all(region)), "")
 
 
-def checked_regions(federation: Federation, names: Iterable[str]) -> tuple[str, ...]:
+def validate_data_regions(federation: Federation, names: Iterable[str]) -> tuple[str, ...]:
     """Returns the sorted region names. Raises InvalidArgument geo.invalid_region unless all are data regions."""
     data_regions = [region.name for region in federation.charter.members() if not region.witness]
     sorted_names = tuple(sorted(set(names)))
@@ -154,7 +156,7 @@ def checked_regions(federation: Federation, names: Iterable[str]) -> tuple[str, 
     return sorted_names
 
 
-async def status_of(context: Context, found: ObjectRow, *, deadline: float) -> ReplicationStatus | None:
+async def read_replication_status(context: Context, found: ObjectRow, *, deadline: float) -> ReplicationStatus | None:
     """Returns the version's replication status, or None if no rule selects it. Unconfirmed means pending."""
     meta = context.meta
     federation = meta.view.federation()

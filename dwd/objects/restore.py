@@ -13,13 +13,13 @@ from dwd.meta.core.shard.commands import Moved, RestoreVersion
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects.access.actions import Action
-from dwd.objects.authorisation import visit
-from dwd.objects.consistency import require_served, settle
+from dwd.objects.authorisation import load_bucket_access
+from dwd.objects.consistency import require_served, sync_strong_key
 from dwd.objects.context import Context, propose
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.lifecycle_actions import LATEST_MS, REAL_DAYS
 from dwd.objects.values import Caller
-from dwd.objects.version_ids import wanted_version
+from dwd.objects.version_ids import resolve_requested_version
 from dwd.objects.versions import DESCRIBE_TRIES
 
 
@@ -27,28 +27,28 @@ async def restore(
     context: Context, caller: Caller, bucket: str, key: str, *, days: int, version: str = "", deadline: float
 ) -> bool:
     """Starts or extends a restore. Returns whether a new copy is being made; see `Objects.restore`."""
-    access = await visit(context, caller, bucket, deadline=deadline)
+    access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     require_served(context, caller, access.row)
-    await settle(context, access.row, key, deadline=deadline)
+    await sync_strong_key(context, access.row, key, deadline=deadline)
     until = min(REAL_DAYS.due_ms(context.clock.unix_ms(), days), LATEST_MS)
     for _ in range(DESCRIBE_TRIES):
-        name = await wanted_version(context, access.row, key, version, deadline=deadline)
+        name = await resolve_requested_version(context, access.row, key, version, deadline=deadline)
         query = HeadObject(bucket=bucket, key=key, version=name)
         answer = await context.meta.read(query, deadline=deadline)
-        row = access.found(Action.RESTORE_OBJECT, key, answer, version=version)
+        row = access.authorize_object(Action.RESTORE_OBJECT, key, answer, version=version)
         headers = decode_headers(row.headers)
         if not class_remote_tier(headers.storage_class, context.meta.view.topology()):
             return False
 
         def build_command(current: BucketRow, row: ObjectRow = row) -> RestoreVersion:
-            return restoring(row, current, until)
+            return build_restore_command(row, current, until)
 
         if (await propose(context, access.row, build_command, deadline=deadline)).count:
             return not headers.restored_until_ms
     raise Unavailable("objects.object_changing", "the object keeps being modified concurrently", hint="try again")
 
 
-def restoring(row: ObjectRow, bucket: BucketRow, until_unix_ms: int) -> RestoreVersion:
+def build_restore_command(row: ObjectRow, bucket: BucketRow, until_unix_ms: int) -> RestoreVersion:
     """Builds the command that keeps a local copy until the given time. Zero sends the version back to its tier."""
     headers = replace(decode_headers(row.headers), restored_until_ms=until_unix_ms)
     return RestoreVersion(

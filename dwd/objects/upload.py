@@ -176,9 +176,9 @@ class Upload:
                 del chunk  # a joined block has its own copy, and no budget counts this one
                 while blocks:
                     await self._write(blocks.pop(0), tasks)
-                if self._short_blocks and chunker.held and not self._hold_partial(chunker.held):
+                if self._short_blocks and chunker.buffered_bytes and not self._hold_partial(chunker.buffered_bytes):
                     await self._write(chunker.rest(), tasks)
-                if self._writing and not chunker.held and self._context.budgets.is_writing_busy():
+                if self._writing and not chunker.buffered_bytes and self._context.budgets.is_writing_busy():
                     _ = await self._writing[-1]  # it stays queued, or no block would be staged by age
                 if self._writing and self._context.clock.monotonic() - self._unstaged_since >= STAGE_SECONDS:
                     await self._stage_all()
@@ -223,14 +223,14 @@ class Upload:
         if self._context.clock.monotonic() - self._written_at >= PARTIAL_BLOCK_SECONDS:
             return False
         if size > UNCOUNTED_BYTES and (more := size - sum(lease.size for lease in self._partial_leases)) > 0:
-            if (lease := PARTIAL_BLOCKS.take_now(max(more, UNCOUNTED_BYTES))) is None:
+            if (lease := PARTIAL_BLOCKS.try_take(max(more, UNCOUNTED_BYTES))) is None:
                 return False
             self._partial_leases.append(lease)
         return True
 
     def _release_partial(self) -> None:
         while self._partial_leases:
-            self._partial_leases.pop().give()
+            self._partial_leases.pop().release()
 
     async def _write(self, block: Buffer, tasks: asyncio.TaskGroup) -> None:
         while len(self._writing) >= WRITES_AHEAD:
@@ -239,7 +239,7 @@ class Upload:
             self._packer = self._packer_for()
         writing, spare = self._context.budgets.writing, None
         if self._is_small and writing.free < len(block):
-            spare = SMALL_WRITES.take_now(len(block))
+            spare = SMALL_WRITES.try_take(len(block))
         lease = spare or await writing.take(len(block), deadline=self.deadline, line=self)
         self._release_partial()
         self._written_at = self._context.clock.monotonic()
@@ -248,7 +248,7 @@ class Upload:
         task = tasks.create_task(self._pack_and_write(block, self._position))
         self._position += len(block)
         # A callback is needed: a task that is canceled before its first step runs no `finally`.
-        task.add_done_callback(lambda _: lease.give())
+        task.add_done_callback(lambda _: lease.release())
         self._writing.append(task)
         await self._hash(block)
 
@@ -340,7 +340,7 @@ class Upload:
             raise
         self.stored.staged_blocks += len(batch)
 
-    async def named_by(self, proposing: Awaitable[Receipt]) -> Receipt:
+    async def commit_or_discard(self, proposing: Awaitable[Receipt]) -> Receipt:
         """Awaits the command that references the blocks. Discards them if it definitely had no effect."""
         try:
             return await proposing
@@ -350,17 +350,17 @@ class Upload:
             raise
 
     async def commit(self, proposing: Callable[[], Awaitable[Receipt]]) -> Receipt:
-        """Works like `named_by`. If the shared block is closed, rewrites the body alone and proposes again."""
+        """Works like `commit_or_discard`. If the shared block is closed, rewrites the body alone and proposes again."""
         bundled, member = self._bundled, self.stored.member
         try:
-            return await self.named_by(proposing())
+            return await self.commit_or_discard(proposing())
         except Conflict as error:
             if bundled is None or member is None or error.code != BUNDLE_CLOSED:
                 raise
-        async with self._context.budgets.writing.holding(member.length, deadline=self.deadline, line=self):
+        async with self._context.budgets.writing.hold(member.length, deadline=self.deadline, line=self):
             self.stored.blocks = [await self._write_alone(bundled[1], member.plain)]
         self._bundled, self.stored.member, self.stored.bundle_key = None, None, ""
-        return await self.named_by(proposing())
+        return await self.commit_or_discard(proposing())
 
     async def discard(self) -> None:
         """Drops the staged list and discards the other blocks. This is best effort, and shielded from cancellation. The
@@ -371,7 +371,7 @@ class Upload:
         blocks.extend(task.result() for task in ended if task.exception() is None)
         self._writing.clear()
         if self._batcher and self._bundled:
-            self._batcher.give_up(self._bundled[0])
+            self._batcher.release_entry(self._bundled[0])
         elif blocks:
             self._context.blocks.discard(blocks)
         if self.stored.staged:

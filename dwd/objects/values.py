@@ -59,7 +59,7 @@ class Sighting:
     size: int | None = None
     modified_unix_seconds: int | None = None
 
-    def is_of(self, info: ObjectInfo) -> bool:
+    def matches(self, info: ObjectInfo) -> bool:
         return (
             self.etag in {None, "*", info.etag}
             and self.size in {None, info.size}
@@ -122,7 +122,7 @@ class ObjectHeaders:
     origin: Origin | None = None
 
 
-def as_copied(source: ObjectHeaders) -> ObjectHeaders:
+def inherit_headers(source: ObjectHeaders) -> ObjectHeaders:
     """Returns the headers that a copy inherits by default. They never mark it as imported."""
     user = {name: value for name, value in source.user.items() if name != SOURCE_ETAG}
     return replace(

@@ -28,7 +28,7 @@ def latest_version(row: BucketRow) -> int:
     return CURRENT if row.versioning is Versioning.OFF else LATEST
 
 
-async def wanted_version(context: Context, row: BucketRow, key: str, name: str, *, deadline: float) -> int:
+async def resolve_requested_version(context: Context, row: BucketRow, key: str, name: str, *, deadline: float) -> int:
     """Resolves a request's optional version ID. Raises InvalidArgument objects.invalid_version."""
     if not name:
         return latest_version(row)

@@ -14,38 +14,38 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import REPLACES_VERSION, DeleteVersion, DescribeObject, LockVersion
 from dwd.meta.core.shard.queries import HeadObject, ListVersions
 from dwd.meta.core.shard.rows import ObjectRow
-from dwd.net.middleware.current import changed, is_serving
+from dwd.net.middleware.current import is_serving, record_audit_change
 from dwd.objects.access.actions import Action
 from dwd.objects.access.facts import NOTHING_SAID, Said, legal_hold_keys, retention_keys
-from dwd.objects.authorisation import bucket_for, visit
+from dwd.objects.authorisation import authorize_bucket, load_bucket_access
 from dwd.objects.class_retention import (
-    changing,
     classification_of,
     require_class_kept,
     require_deletable,
     retention_classes,
+    rules_changed_error,
 )
 from dwd.objects.consistency import (
     begin_listing,
     begin_write,
     end_write,
-    look,
+    read_at_consistency_level,
     require_listable,
-    settle,
     skipped_prefix,
+    sync_strong_key,
 )
-from dwd.objects.context import Context, converted, listed, object_info, propose, require_object
+from dwd.objects.context import Context, collect_yielding, listing_headers, object_info, propose, require_object
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.names import version_name
 from dwd.objects.values import Caller, Deletion, ObjectHeaders, ObjectInfo, VersionInfo, VersionPage, VersionRequest
-from dwd.objects.version_ids import wanted_version
+from dwd.objects.version_ids import resolve_requested_version
 
 DESCRIBE_TRIES = 5
 
 
 async def list_versions(context: Context, caller: Caller, request: VersionRequest, *, deadline: float) -> VersionPage:
     """Returns one page of at most LIST_PAGE_MAX versions."""
-    row = await bucket_for(context, caller, Action.LIST_BUCKET_VERSIONS, request.bucket, deadline=deadline)
+    row = await authorize_bucket(context, caller, Action.LIST_BUCKET_VERSIONS, request.bucket, deadline=deadline)
     unavailable = await begin_listing(context, caller, row, request.prefix, request.after_key, deadline=deadline)
     after = request.after_version
     query = ListVersions(
@@ -53,7 +53,9 @@ async def list_versions(context: Context, caller: Caller, request: VersionReques
         prefix=request.prefix,
         delimiter=request.delimiter,
         after_key=request.after_key,
-        after_version=await wanted_version(context, row, request.after_key, after, deadline=deadline) if after else 0,
+        after_version=await resolve_requested_version(context, row, request.after_key, after, deadline=deadline)
+        if after
+        else 0,
         limit=min(request.limit, LIST_PAGE_MAX),
     )
     answer = await context.meta.list_versions(query, deadline=deadline)
@@ -61,11 +63,11 @@ async def list_versions(context: Context, caller: Caller, request: VersionReques
         covered = answer.prefixes + skipped_prefix(query.prefix, query.delimiter, query.after_key)
         require_listable(unavailable, prefixes=covered, last=answer.next_key if answer.truncated else None)
     infos = (
-        VersionInfo(object=object_info(row, listed(row)), marker=row.marker, latest=row.latest)
+        VersionInfo(object=object_info(row, listing_headers(row)), marker=row.marker, latest=row.latest)
         for row in answer.versions
     )
     return VersionPage(
-        versions=await converted(infos),
+        versions=await collect_yielding(infos),
         prefixes=answer.prefixes,
         truncated=answer.truncated,
         next_key=answer.next_key if answer.truncated else "",
@@ -88,11 +90,11 @@ async def delete_version(
 
     Raises PermissionDenied objects.locked, Conflict meta.object_changed and the errors of `require_deletable`.
     """
-    access = await visit(context, caller, bucket, deadline=deadline)
+    access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     access.require(Action.DELETE_OBJECT, key, version=version)
     if bypass:
         access.require(Action.BYPASS_GOVERNANCE_RETENTION, key)
-    name = await wanted_version(context, access.row, key, version, deadline=deadline)
+    name = await resolve_requested_version(context, access.row, key, version, deadline=deadline)
     majority = await begin_write(context, caller, access.row, key, name, deadline=deadline)
 
     async def read_row() -> ObjectRow | None:
@@ -103,7 +105,7 @@ async def delete_version(
         await context.meta.refresh_view(deadline=deadline)  # this node then knows every restore that has started
         is_covered = await restores.cover(access.row, key)
         row = await restores.unplaced(access.row, key, name, deadline=deadline)
-        if not is_covered and not context.meta.view.pact(bucket) and await read_row() is None:
+        if not is_covered and not context.meta.view.strong_config(bucket) and await read_row() is None:
             # Send no command: a restore that starts now would treat it as deleting its version, even a locked one.
             await context.gate.await_open(deadline=deadline)
             await end_write(majority, name)
@@ -111,13 +113,13 @@ async def delete_version(
         if row and row.lock.protects(context.clock.unix_ms(), bypass=bypass):
             hint = "retry after its retention expires and any legal hold is removed"
             raise PermissionDenied("objects.locked", "the version is locked and has not been restored yet", hint=hint)
-    if (has_retention := retention_classes(context.meta.view, access.row).keeps) and row is None:
+    if (has_retention := retention_classes(context.meta.view, access.row).has_retention_or_hold) and row is None:
         row = await read_row()
 
     def command(current: BucketRow) -> DeleteVersion:
         classes = retention_classes(context.meta.view, current)
-        if classes.keeps and not has_retention:
-            raise changing(bucket)
+        if classes.has_retention_or_hold and not has_retention:
+            raise rules_changed_error(bucket)
         if row is not None:
             require_deletable(classes, row, context.clock.unix_ms())
         return DeleteVersion(
@@ -134,7 +136,7 @@ async def delete_version(
     return Deletion(existed=receipt.existed, version=version, marker=receipt.more)
 
 
-async def describe(
+async def update_headers(
     context: Context,
     caller: Caller,
     bucket: str,
@@ -147,20 +149,24 @@ async def describe(
     deadline: float,
 ) -> ObjectInfo:
     """Applies `change` to an object's headers, retrying on conflicts. Raises as `dwd.objects.read.head` does."""
-    access = await visit(context, caller, bucket, deadline=deadline)
-    name = await wanted_version(context, access.row, key, version, deadline=deadline)
+    access = await load_bucket_access(context, caller, bucket, deadline=deadline)
+    name = await resolve_requested_version(context, access.row, key, version, deadline=deadline)
     query = HeadObject(bucket=bucket, key=key, version=name)
     try:
         majority = await begin_write(context, caller, access.row, key, name, deadline=deadline)
     except Conflict:  # this reveals that another region has the object, which not everybody may learn
-        access.found(
-            action, key, await look(context, access, key, name, query, deadline=deadline), version=version, said=said
+        access.authorize_object(
+            action,
+            key,
+            await read_at_consistency_level(context, access, key, name, query, deadline=deadline),
+            version=version,
+            said=said,
         )
         raise
-    await settle(context, access.row, key, deadline=deadline)
+    await sync_strong_key(context, access.row, key, deadline=deadline)
     for _ in range(DESCRIBE_TRIES):
         answer = await context.meta.read(query, deadline=deadline)
-        row = access.found(action, key, answer, version=version, said=said)
+        row = access.authorize_object(action, key, answer, version=version, said=said)
         headers = change(decode_headers(row.headers))
         try:
             await propose(context, access.row, partial(_build_update, context, caller, row, headers), deadline=deadline)
@@ -205,7 +211,7 @@ async def lock_version(
     deadline: float,
 ) -> ObjectInfo:
     """Sets a version's retention, legal hold or both. See `Objects.lock_version` for the errors."""
-    access = await visit(context, caller, bucket, deadline=deadline)
+    access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     if retention is not None:
         access.require(
             Action.PUT_OBJECT_RETENTION,
@@ -218,7 +224,7 @@ async def lock_version(
         access.require(Action.BYPASS_GOVERNANCE_RETENTION, key)
     if not access.row.object_lock:
         raise InvalidArgument("objects.bucket_without_lock", "Bucket is missing Object Lock Configuration")
-    name = await wanted_version(context, access.row, key, version, deadline=deadline)
+    name = await resolve_requested_version(context, access.row, key, version, deadline=deadline)
     majority = await begin_write(context, caller, access.row, key, name, deadline=deadline)
     command = LockVersion(
         bucket=bucket,
@@ -253,7 +259,7 @@ async def _lock(context: Context, row: BucketRow, command: LockVersion, deadline
                 raise
         else:
             after = replace(command.retention or before, hold=before.hold if command.hold is None else command.hold)
-            changed("lock", _describe_lock(before), _describe_lock(after))
+            record_audit_change("lock", _describe_lock(before), _describe_lock(after))
             return receipt.version_id
 
 

@@ -31,13 +31,13 @@ def is_screened(context: Context, bucket: str, key: str, headers: ObjectHeaders)
     return context.screen is not None and context.screen.admit(bucket, key, headers)
 
 
-def screened(context: Context, bucket: str, key: str, headers: ObjectHeaders, body: Body) -> Body:
+def screen_body(context: Context, bucket: str, key: str, headers: ObjectHeaders, body: Body) -> Body:
     """Wraps an object's body so that it is scanned while being stored. Raises as `is_screened` does."""
     return body if context.screen is None else context.screen.screened(bucket, key, headers, body)
 
 
-def screened_part(context: Context, upload: UploadRow, body: Body) -> Body:
-    """Works like `screened`, for a part."""
+def screen_part_body(context: Context, upload: UploadRow, body: Body) -> Body:
+    """Works like `screen_body`, for a part."""
     if context.screen is None:
         return body
     headers = decode_headers(upload.headers)

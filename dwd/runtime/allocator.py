@@ -78,14 +78,14 @@ def choose_arenas(cores: float) -> int:
     return max(1, min(ARENAS_MAX, int(cores) // CORES_PER_ARENA))
 
 
-def give_memory_back(arenas: int = ARENAS_MAX) -> bool:
+def configure_malloc(arenas: int = ARENAS_MAX) -> bool:
     """Configures malloc, and returns False if that is unsupported. Call it before any thread starts."""
     options = {_M_MMAP_THRESHOLD: MAPPED_FROM_BYTES, _M_TRIM_THRESHOLD: TRIMMED_FROM_BYTES, _M_ARENA_MAX: arenas}
     return all(_set_option(option, value) for option, value in options.items())
 
 
 @contextmanager
-def keeping_no_spare_memory() -> Iterator[None]:
+def trim_eagerly() -> Iterator[None]:
     """Releases memory freed inside the context at once, such as the buffers that read the Raft log at startup.
 
     Trimming afterwards is not enough, because malloc_trim leaves the tops of the threads' heaps alone.
@@ -126,7 +126,7 @@ def _trim_all_heaps() -> None:
         bytearray(MIB)
 
     threads = [threading.Thread(target=free_large_buffer, name="dwd-trim") for _ in range(all_started.parties)]
-    with keeping_no_spare_memory(), suppress(RuntimeError):  # no thread can be started
+    with trim_eagerly(), suppress(RuntimeError):  # no thread can be started
         for thread in threads:
             thread.start()
         for thread in threads:

@@ -29,7 +29,7 @@ LATE_SECONDS = 0.02
 
 
 class Lease:
-    """A reservation of bytes. `give` releases it, and is idempotent."""
+    """A reservation of bytes. `release` releases it, and is idempotent."""
 
     __slots__ = ("_budget", "_lent", "_line", "size")
 
@@ -45,20 +45,20 @@ class Lease:
             self._lent = self._budget.lend(self.size, self._line)
 
     def lend_after(self, seconds: float) -> None:
-        """Schedules `lend`, unless `keep` or `give` is called first."""
+        """Schedules `lend`, unless `cancel_lending` or `release` is called first."""
         if self._budget is not None:
             self._budget.lender.watch(self, seconds)
 
-    def keep(self) -> None:
+    def cancel_lending(self) -> None:
         """Cancels a pending `lend_after`."""
         if self._budget is not None:
             self._budget.lender.due.pop(self, None)
 
-    def give(self) -> None:
+    def release(self) -> None:
         budget, self._budget = self._budget, None
         if budget is not None:
             budget.lender.due.pop(self, None)
-            budget.give(self.size, self._line, lent=self._lent)
+            budget.release(self.size, self._line, lent=self._lent)
 
 
 class _Lender:
@@ -90,7 +90,7 @@ class _Lender:
 
 
 class _Holding:
-    """The context manager of `ByteBudget.holding`. A generator-based one would cost as much as the lease."""
+    """The context manager of `ByteBudget.hold`. A generator-based one would cost as much as the lease."""
 
     __slots__ = ("_arguments", "_lease")
 
@@ -104,7 +104,7 @@ class _Holding:
             self._lease.lend_after(lend_after)
 
     async def __aexit__(self, *_raised: object) -> None:
-        self._lease.give()
+        self._lease.release()
 
 
 class _Waiter:
@@ -172,11 +172,11 @@ class ByteBudget:
         """Replaces all limits with this one. Call it before the budget is used."""
         self._limit = self._window = self._window_min = self._of_one_max = limit
 
-    def soon(self, seconds: float) -> float:
+    def deadline_after(self, seconds: float) -> float:
         """Returns the deadline that is `seconds` from now."""
         return self._clock.monotonic() + seconds
 
-    def take_now(self, size: int, *, line: Hashable = None) -> Lease | None:
+    def try_take(self, size: int, *, line: Hashable = None) -> Lease | None:
         """Reserves `size` bytes without waiting, or returns None."""
         if self._waiting or not self._fits(size, line):
             return None
@@ -191,7 +191,7 @@ class ByteBudget:
             self._grant(size, line)
         return Lease(self, size, line)
 
-    def holding(
+    def hold(
         self, size: int, *, deadline: float, line: Hashable = None, lend_after: float | None = None
     ) -> AbstractAsyncContextManager[None, None]:
         """Reserves bytes for the duration of the context, and lends them after `lend_after` seconds."""
@@ -205,7 +205,7 @@ class ByteBudget:
         self._release(size, line)
         return True
 
-    def give(self, size: int, line: Hashable, *, lent: bool) -> None:
+    def release(self, size: int, line: Hashable, *, lent: bool) -> None:
         """Returns a lease's bytes to the budget."""
         if lent:
             self._lent -= size

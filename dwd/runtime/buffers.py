@@ -47,7 +47,7 @@ class Demand:
 DEMAND = Demand()
 
 
-def uninitialized(size: int) -> bytearray:
+def allocate_uninitialized(size: int) -> bytearray:
     """Returns a buffer that is not necessarily zeroed.
 
     Hazard: it holds whatever this process has freed. No byte may be read before it is written.
@@ -62,7 +62,7 @@ def allocate_write_once(size: int) -> tuple[memoryview, memoryview]:
     Hazard: the first view must not be written after the second was passed on.
     """
     if not LARGE_BYTES_MIN <= size <= GIB:
-        view = memoryview(uninitialized(size))
+        view = memoryview(allocate_uninitialized(size))
         return view, view
     DEMAND.total_bytes += size
     content = _new_bytes(None, size)
@@ -78,10 +78,10 @@ def detach_views(pieces: list[Buffer]) -> None:
         pieces[:] = map(bytes, pieces)
 
 
-def page_aligned(buffers: Sequence[Buffer], piece_bytes: int) -> Iterator[memoryview]:
+def iter_page_aligned(buffers: Sequence[Buffer], piece_bytes: int) -> Iterator[memoryview]:
     """Yields the data in page-aligned pieces. They share one buffer, so each overwrites the previous one."""
     size = min(sum(map(len, buffers)), piece_bytes)
-    memory = uninitialized(size + mmap.PAGESIZE)
+    memory = allocate_uninitialized(size + mmap.PAGESIZE)
     start = -ctypes.addressof(ctypes.c_char.from_buffer(memory)) % mmap.PAGESIZE
     piece, filled = memoryview(memory)[start : start + size], 0
     for buffer in buffers:

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from dwd.base.frozen import frozen
-from dwd.runtime.system_errors import Meaning, meaning
+from dwd.runtime.system_errors import Meaning, classify_errno
 
 RESERVE = 16
 
@@ -48,7 +48,7 @@ class Reserve:
         self._wanted = 0
         self._held: list[int] = []
 
-    def hold(self, wanted: int) -> None:
+    def resize(self, wanted: int) -> None:
         """Sets the size of the reserve. Zero releases it."""
         with self._lock:
             self._wanted = wanted
@@ -60,7 +60,7 @@ class Reserve:
     def held(self) -> int:
         return len(self._held)
 
-    def spend(self, work: Callable[[], T]) -> T:
+    def call_with_reserve(self, work: Callable[[], T]) -> T:
         """Calls `work`. On EMFILE, releases the reserve and tries once more."""
         self.refill()
         try:
@@ -87,7 +87,7 @@ class Reserve:
             try:
                 self._held.append(os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC))
             except OSError as error:
-                if meaning(error.errno) is not Meaning.SHORT:
+                if classify_errno(error.errno) is not Meaning.SHORT:
                     raise
                 return
 

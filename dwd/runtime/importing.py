@@ -16,7 +16,7 @@ UNWANTED = "rich"
 
 
 @contextmanager
-def importing() -> Iterator[None]:
+def speed_up_imports() -> Iterator[None]:
     """Makes the imports inside the context cheaper. Use it before the process has other threads.
 
     Imported objects live until the process exits, so the garbage collector scans them at most once.

@@ -29,21 +29,21 @@ class Notifier:
         self._greet = greet
         self._address = "\0" + address[1:] if address.startswith("@") else address
         self.ping_seconds = watchdog_seconds * WATCHDOG_SHARE
-        """The interval at which to call `watchdog`, or 0.0 if systemd's watchdog is disabled."""
+        """The interval at which to call `ping_watchdog`, or 0.0 if systemd's watchdog is disabled."""
 
-    def ready(self, status: str) -> None:
+    def report_ready(self, status: str) -> None:
         """Reports that the daemon is serving. `systemctl status` shows `status`."""
         self._send(f"READY=1\nSTATUS={_to_single_line(status)}")
         if self._greet is not None:
             self._greet()
 
-    def status(self, status: str) -> None:
+    def report_status(self, status: str) -> None:
         self._send(f"STATUS={_to_single_line(status)}")
 
-    def stopping(self) -> None:
+    def report_stopping(self) -> None:
         self._send("STOPPING=1")
 
-    def watchdog(self) -> None:
+    def ping_watchdog(self) -> None:
         """Reports that the event loop is alive. Call it from the loop itself, or it proves nothing."""
         self._send("WATCHDOG=1")
 

@@ -18,7 +18,7 @@ from dwd.runtime import libc, portable
 from dwd.runtime.buffers import allocate_write_once
 from dwd.runtime.descriptors import RESERVED
 from dwd.runtime.files import Buffer, File, Files
-from dwd.runtime.system_errors import translated, translated_sync
+from dwd.runtime.system_errors import translate_os_error, translate_sync_error
 
 BUFFERS_PER_CALL_MAX = 1024
 """IOV_MAX on Linux."""
@@ -30,7 +30,7 @@ def _translate_errors(doing: str, path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise translated(error, f"{doing} {path}") from error
+        raise translate_os_error(error, f"{doing} {path}") from error
 
 
 class OsFile:
@@ -53,7 +53,7 @@ class OsFile:
             if written != total:
                 _write_rest(self._descriptor, offset, buffers, written)
         except OSError as error:
-            raise translated(error, f"writing {self._path}") from error
+            raise translate_os_error(error, f"writing {self._path}") from error
         return total
 
     def read_at(self, offset: int, length: int) -> bytes:
@@ -90,7 +90,7 @@ class OsFile:
             os.fdatasync(self._descriptor)
             linked = os.fstat(self._descriptor).st_nlink
         except OSError as error:
-            raise translated_sync(error, f"syncing {self._path}") from error
+            raise translate_sync_error(error, f"syncing {self._path}") from error
         if not linked:
             raise StorageFailed("storage.failed", f"ENOENT: {self._path} was removed while in use", errno="ENOENT")
 
@@ -136,7 +136,7 @@ class OsFiles:
         with _translate_errors("opening", path):
             if not writable:
                 return OsFile(os.open(path, flags), path)
-            return OsFile(RESERVED.spend(lambda: os.open(path, flags, 0o640)), path)
+            return OsFile(RESERVED.call_with_reserve(lambda: os.open(path, flags, 0o640)), path)
 
     def read(self, path: Path) -> bytes:
         with _translate_errors("reading", path):
@@ -171,11 +171,11 @@ class OsFiles:
     def sync_directory(self, path: Path) -> None:
         flags = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
         with _translate_errors("opening directory", path):
-            descriptor = RESERVED.spend(lambda: os.open(path, flags))
+            descriptor = RESERVED.call_with_reserve(lambda: os.open(path, flags))
         try:
             os.fsync(descriptor)
         except OSError as error:
-            raise translated_sync(error, f"syncing directory {path}") from error
+            raise translate_sync_error(error, f"syncing directory {path}") from error
         finally:
             os.close(descriptor)
             RESERVED.refill()

@@ -21,7 +21,7 @@ from pathlib import Path
 from dwd.base.buffer_address import address_of
 from dwd.base.units import MIB
 from dwd.runtime import libc
-from dwd.runtime.buffers import allocate_write_once, page_aligned
+from dwd.runtime.buffers import allocate_write_once, iter_page_aligned
 from dwd.runtime.files import Buffer
 
 PIECE_BYTES = MIB
@@ -104,7 +104,7 @@ def write_direct(descriptor: int, buffers: Sequence[Buffer], offset: int) -> int
     written, flags = 0, fcntl.fcntl(descriptor, fcntl.F_GETFL)
     try:
         _ = fcntl.fcntl(descriptor, fcntl.F_SETFL, flags | _DIRECT)
-        for piece in page_aligned(buffers, DIRECT_PIECE_BYTES):
+        for piece in iter_page_aligned(buffers, DIRECT_PIECE_BYTES):
             written += (count := os.pwrite(descriptor, piece, offset + written))
             if count < len(piece):
                 break
@@ -175,7 +175,7 @@ def sync_file_system(descriptor: int) -> None:
         os.sync()
 
 
-def memory_file(name: str) -> int:
+def create_memory_file(name: str) -> int:
     """Returns the descriptor of an empty, anonymous in-memory file. Children do not inherit it."""
     for create in (partial(_memfd_create, name), partial(libc.call, "memfd_create", name.encode(), _MFD_CLOEXEC)):
         try:

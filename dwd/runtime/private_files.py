@@ -9,7 +9,7 @@ import os
 import stat
 from pathlib import Path
 
-from dwd.runtime.system_errors import translated
+from dwd.runtime.system_errors import translate_os_error
 
 PRIVATE = 0o600
 PRIVATE_DIRECTORY = 0o700
@@ -39,7 +39,7 @@ def write_private(path: Path, content: bytes, *, mode: int = PRIVATE, owner: tup
         finally:
             os.close(parent)
     except OSError as error:
-        raise translated(error, f"writing {path}") from error
+        raise translate_os_error(error, f"writing {path}") from error
 
 
 def rewrite(path: Path, content: bytes) -> None:
@@ -47,5 +47,5 @@ def rewrite(path: Path, content: bytes) -> None:
     try:
         status = path.stat()
     except OSError as error:
-        raise translated(error, f"writing {path}") from error
+        raise translate_os_error(error, f"writing {path}") from error
     write_private(path.resolve(), content, mode=stat.S_IMODE(status.st_mode), owner=(status.st_uid, status.st_gid))

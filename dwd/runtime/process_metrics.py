@@ -58,7 +58,7 @@ def watch_process(clock: Clock) -> None:
     if _UPTIME.callbacks():
         return
     began = clock.monotonic()
-    _CPU.follow(_read_cpu_seconds)
+    _CPU.include_totals(_read_cpu_seconds)
     _MEMORY.watch(_read_resident_bytes)
     _OPEN.watch(_count_descriptors)
     _LIMIT.watch(_read_descriptor_limit)
@@ -91,7 +91,7 @@ def _standard_metrics(started_unix_seconds: float) -> list[Instrument]:
 
 def _make_counter(name: str, description: str, read: Callable[[], Reading], labels: tuple[str, ...] = ()) -> Counter:
     metric = Counter(Declaration(name=name, description=description, unit="1", labels=labels, needed_by=None))
-    metric.follow(read)
+    metric.include_totals(read)
     return metric
 
 

@@ -89,7 +89,7 @@ def is_zombie(process: int) -> bool:
         return False
 
 
-def exit_without_memory() -> None:
+def exit_if_out_of_memory() -> None:
     """Ends this process if the kernel refuses it more memory, because its threads would fail in unforeseen places."""
     try:
         mmap.mmap(-1, SPARE_BYTES, mmap.MAP_PRIVATE).close()
@@ -102,7 +102,7 @@ def die_with_parent() -> None:
     ctypes.CDLL(None).prctl(_SET_PARENT_DEATH_SIGNAL, ctypes.c_ulong(signal.SIGKILL))
 
 
-async def ended(child: subprocess.Popen[bytes]) -> int:
+async def wait_for_exit(child: subprocess.Popen[bytes]) -> int:
     """Waits for a child and returns its exit code. The caller sets the deadline."""
     while (code := child.poll()) is None:  # noqa: ASYNC110 - the loop does not know this child
         await asyncio.sleep(POLL_SECONDS)

@@ -41,11 +41,11 @@ class QuietWatch:
         """A token that identifies the current quiet period, or None if the node is active."""
         return None if self._has_changed else self._period
 
-    def has_lasted(self, period: object | None) -> bool:
+    def is_quiet_since(self, period: object | None) -> bool:
         """Returns whether the node has been quiet ever since `period` was read."""
         return period is not None and period is self.period
 
-    def require(self, check: Callable[[], bool]) -> None:
+    def add_condition(self, check: Callable[[], bool]) -> None:
         """Adds a polled condition for being quiet, such as contact with a peer. The check must do no I/O."""
         self._checks.append(check)
 

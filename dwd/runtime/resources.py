@@ -29,7 +29,7 @@ def memory_bytes(root: Path = ROOT) -> int:
     return min([os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"), *_read_memory_limits(root)])
 
 
-def suitable_workers(root: Path = ROOT) -> int:
+def choose_worker_count(root: Path = ROOT) -> int:
     """Returns a number of gateway workers that leaves half of the cores and of the memory to the rest of the node."""
     usable = int(cores(root))
     available_bytes = min(memory_bytes(root) // 2, count_spare_bytes(0, 0, root) - SQL_BYTES_MIN)
@@ -37,9 +37,9 @@ def suitable_workers(root: Path = ROOT) -> int:
     return count if usable >= CORES_MIN and count > 1 else 0
 
 
-def suits_device_processes(devices: int, root: Path = ROOT) -> bool:
+def can_fit_device_processes(devices: int, root: Path = ROOT) -> bool:
     """Returns whether gateway workers fit this machine, with enough memory left for device processes and SQL."""
-    workers = suitable_workers(root)
+    workers = choose_worker_count(root)
     return workers > 0 and count_spare_bytes(workers, devices, root) >= SQL_BYTES_MIN
 
 
@@ -48,7 +48,7 @@ def count_spare_bytes(workers: int, device_processes: int, root: Path = ROOT) ->
     return memory_bytes(root) - (1 + workers) * PROCESS_BYTES - device_processes * DEVICE_PROCESS_BYTES
 
 
-def kernel_text(path: Path) -> str:
+def read_kernel_file(path: Path) -> str:
     """Returns a file of /proc or /sys. It is empty if a sandbox hides it."""
     try:
         return path.read_text(errors="replace").strip()
@@ -59,21 +59,21 @@ def kernel_text(path: Path) -> str:
 def _read_memory_limits(root: Path) -> Iterator[int]:
     for group in _find_cgroups(root, "memory"):
         for name in ("memory.max", "memory.high", "memory.limit_in_bytes"):
-            if (text := kernel_text(group / name)).isdigit():
+            if (text := read_kernel_file(group / name)).isdigit():
                 yield int(text)
 
 
 def _read_cpu_quotas(root: Path) -> Iterator[float]:
     for group in _find_cgroups(root, "cpu"):
-        v1_quota = f"{kernel_text(group / 'cpu.cfs_quota_us')} {kernel_text(group / 'cpu.cfs_period_us')}"
-        quota, _, period = (kernel_text(group / "cpu.max") or v1_quota).partition(" ")
+        v1_quota = f"{read_kernel_file(group / 'cpu.cfs_quota_us')} {read_kernel_file(group / 'cpu.cfs_period_us')}"
+        quota, _, period = (read_kernel_file(group / "cpu.max") or v1_quota).partition(" ")
         if quota.isdigit() and period.isdigit():
             yield int(quota) / int(period)
 
 
 def _find_cgroups(root: Path, controller: str) -> Iterator[Path]:
     """Yields the directories of this process's cgroup and its ancestors, for cgroup v1 and v2."""
-    for line in kernel_text(root / "proc/self/cgroup").splitlines():
+    for line in read_kernel_file(root / "proc/self/cgroup").splitlines():
         _, controllers, name = line.split(":", 2)
         if not controllers or controller in controllers.split(","):
             inner = Path(name.lstrip("/"))

@@ -20,7 +20,7 @@ from typing import Any, Protocol, TypeVar
 import structlog
 
 from dwd.base.errors import Unavailable
-from dwd.runtime.threads import started_pool
+from dwd.runtime.threads import start_thread_pool
 
 PIECES_A_TURN = 8
 """The number of tasks that a lane runs before yielding its thread."""
@@ -66,7 +66,7 @@ class ThreadLanes:
     """Implements `Lanes` with a bounded thread pool. Create it on the event loop that it serves."""
 
     def __init__(self, *, threads: int, name: str) -> None:
-        self._pool = started_pool(threads, name)
+        self._pool = start_thread_pool(threads, name)
         self._loop = asyncio.get_running_loop()
 
     def lane(self, name: str) -> ThreadLane:

@@ -43,7 +43,7 @@ def watch_progress(now: Callable[[], float]) -> Iterator[ProgressWatch]:
 
 
 @asynccontextmanager
-async def limit_silence(seconds: float, *, first_seconds: float | None = None) -> AsyncIterator[None]:
+async def limit_inactivity(seconds: float, *, first_seconds: float | None = None) -> AsyncIterator[None]:
     """Raises TimeoutError after `seconds` without progress. `first_seconds` applies until the first progress."""
     loop = asyncio.get_running_loop()
     timer: asyncio.TimerHandle

@@ -12,16 +12,16 @@ import errno
 
 import apsw
 
-from dwd.runtime.system_errors import is_short
+from dwd.runtime.system_errors import find_descriptor_shortage
 
 _OPENING = frozenset({apsw.SQLITE_IOERR_SHMOPEN, apsw.SQLITE_IOERR_SHMMAP, apsw.SQLITE_IOERR_ACCESS})
 
 
-def short_of(error: apsw.Error) -> int | None:
+def find_exhaustion_errno(error: apsw.Error) -> int | None:
     """Returns the errno of the exhausted resource, or None if the database or its disk is at fault."""
     extended: int = getattr(error, "extendedresult", 0)
     if isinstance(error, apsw.NoMemError) or extended == apsw.SQLITE_IOERR_NOMEM:
         return errno.ENOMEM
     if isinstance(error, apsw.CantOpenError) or extended in _OPENING:
-        return is_short()
+        return find_descriptor_shortage()
     return None

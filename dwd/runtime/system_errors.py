@@ -8,7 +8,7 @@
 A shortage says nothing about the medium, and nothing was done: the caller may retry. That does not hold for a
 sync: after a failed one, whatever its reason, nobody knows what the device holds (`StorageFailed`, always).
 
-Hazard: SQLite says only that it could not open a file, not why. `is_short` then looks whether descriptors are scarce.
+Hazard: SQLite says only that it could not open a file, not why. `find_descriptor_shortage` then looks whether descriptors are scarce.
 """
 
 from __future__ import annotations
@@ -53,46 +53,46 @@ _LACKING = {
 _NO_MEMORY = ("this machine is out of memory", "check the memory usage, or lower [limits]")
 
 
-def meaning(number: int | None) -> Meaning:
+def classify_errno(number: int | None) -> Meaning:
     """Classifies an errno. Unknown ones count as failures of the storage medium."""
     return _MEANINGS.get(number or 0, Meaning.MEDIUM)
 
 
-def translated(error: OSError, doing: str) -> DwError:
+def translate_os_error(error: OSError, doing: str) -> DwError:
     """Converts an OSError to NoSpace, Busy or StorageFailed."""
     number = error.errno or 0
     name = errno.errorcode.get(number, "unknown")
-    match meaning(number):
+    match classify_errno(number):
         case Meaning.FULL:
             return NoSpace("storage.no_space", f"no space left while {doing}", errno=name)
         case Meaning.SHORT:
-            return shortage(number, doing)
+            return build_shortage_error(number, doing)
         case Meaning.READ_ONLY | Meaning.MEDIUM:
             return StorageFailed("storage.failed", f"{name} while {doing}", errno=name)
 
 
-def translated_sync(error: OSError, doing: str) -> DwError:
+def translate_sync_error(error: OSError, doing: str) -> DwError:
     """Translates the error of a failed sync. It is never Busy or NoSpace, because callers retry after those."""
     name = errno.errorcode.get(error.errno or 0, "unknown")
-    return StorageFailed("storage.failed", translated(error, doing).message, errno=name)
+    return StorageFailed("storage.failed", translate_os_error(error, doing).message, errno=name)
 
 
-def shortage(number: int, doing: str) -> Busy:
+def build_shortage_error(number: int, doing: str) -> Busy:
     """Returns the error for a lack of descriptors or memory. The operation had no effect."""
     lacking, hint = _LACKING.get(number, _NO_MEMORY)
     name = errno.errorcode.get(number, "unknown")
     return Busy(SHORT, f"{lacking} ({name} while {doing})", hint=hint, errno=name)
 
 
-def count_open() -> int:
+def count_open_descriptors() -> int:
     """Counts this process's open descriptors. Raises OSError if none is left for reading /proc."""
     return sum(1 for _ in Path("/proc/self/fd").iterdir()) - 1
 
 
-def is_short() -> int | None:
+def find_descriptor_shortage() -> int | None:
     """Returns EMFILE or ENFILE if descriptors are nearly exhausted, or None if there are enough."""
     try:
-        used = count_open()
+        used = count_open_descriptors()
     except OSError as error:
-        return error.errno if meaning(error.errno) is Meaning.SHORT else None
+        return error.errno if classify_errno(error.errno) is Meaning.SHORT else None
     return errno.EMFILE if used + SCARCE_DESCRIPTORS > resource.getrlimit(resource.RLIMIT_NOFILE)[0] else None

@@ -12,10 +12,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
-from dwd.runtime.system_errors import shortage
+from dwd.runtime.system_errors import build_shortage_error
 
 
-def started_pool(threads: int, name: str) -> ThreadPoolExecutor:
+def start_thread_pool(threads: int, name: str) -> ThreadPoolExecutor:
     """Returns a pool with all its threads running. Raises Busy if the system cannot start that many."""
     pool = ThreadPoolExecutor(threads, thread_name_prefix=name)
     barrier = threading.Barrier(threads + 1)
@@ -25,12 +25,12 @@ def started_pool(threads: int, name: str) -> ThreadPoolExecutor:
     except RuntimeError as error:
         barrier.abort()
         pool.shutdown(wait=False)
-        raise shortage(errno.EAGAIN, f"starting the threads of {name}") from error
+        raise build_shortage_error(errno.EAGAIN, f"starting the threads of {name}") from error
     _ = barrier.wait()
     return pool
 
 
-def put_threads_behind() -> None:
+def deprioritize_other_threads() -> None:
     """Prevents this process's other threads from preempting the calling thread when it wakes them.
 
     A woken thread needs the interpreter lock, which its waker still holds. On a busy machine it takes the waker's core

@@ -27,7 +27,7 @@ async def connect(protocol: asyncio.BaseProtocol, sock: socket.socket, tls: ssl.
     await _start("create_connection", protocol, sock=sock, ssl=tls, server_hostname=name)
 
 
-def is_fast() -> bool:
+def has_aiofastnet() -> bool:
     return _library() is not None
 
 

@@ -16,7 +16,7 @@ TURNS_FOR_OTHERS = 4
 """A small request needs a dozen loop iterations. A step in each iteration would delay it by a dozen steps."""
 
 
-async def in_turns(work: Generator[None, None, Result]) -> Result:
+async def run_in_steps(work: Generator[None, None, Result]) -> Result:
     """Runs `work` step by step and returns its result or raises its error. Cancellation closes the generator."""
     try:
         while True:

@@ -180,7 +180,7 @@ class UndoLog:
 
 
 @contextmanager
-def of_child(directory: Path, name: str) -> Iterator[Path]:
+def lock_child_directory(directory: Path, name: str) -> Iterator[Path]:
     """Yields an empty undo directory for a child process. Writes of an earlier child can no longer be undone."""
     child_directory = directory / f"child-{name}"
     child_directory.mkdir(exist_ok=True)

@@ -107,7 +107,7 @@ class WorkerRunner:
         self._runs: dict[str, _Run] = {}
         self._failing: set[str] = set()
         self.quiet = QuietWatch(clock, self._end_sleeps)
-        self.quiet.require(lambda: not self._failing)
+        self.quiet.add_condition(lambda: not self._failing)
 
     def add(self, worker: Worker, *, pace: float = PACE_DEFAULT) -> None:
         """Start running `worker`. Raises InvariantViolation when the name is taken."""
@@ -236,12 +236,12 @@ class WorkerRunner:
         """Sleeps for `seconds`, or until the worker is paused, or woken while idle. Always yields to the loop."""
         run.state = state
         until = quiet_until = self._compute_wake_time(state, seconds)
-        if state is WorkerState.IDLE and self.quiet.has_lasted(run.quiet_period):
+        if state is WorkerState.IDLE and self.quiet.is_quiet_since(run.quiet_period):
             with suppress(DwError):  # a worker that cannot tell keeps polling
                 quiet_until = max(until, self._compute_wake_time(state, read_quiet_seconds(run.worker)))
         rested = False
         while not run.paused and not (run.woken and state is WorkerState.IDLE):
-            left = (quiet_until if self.quiet.has_lasted(run.quiet_period) else until) - self._clock.monotonic()
+            left = (quiet_until if self.quiet.is_quiet_since(run.quiet_period) else until) - self._clock.monotonic()
             if left <= (TIMER_GRAIN_SECONDS if rested and state is WorkerState.IDLE else 0):
                 break
             run.signal.clear()

@@ -21,8 +21,8 @@ import typer
 from dwd.features.alerting.rules.table import RuleSource
 from dwd.node.cli import main
 from dwd.node.commands.common import ConfigOption
-from dwd.node.processes.build import join_daemon
-from dwd.runtime.importing import importing
+from dwd.node.processes.build import bind_to_daemon
+from dwd.runtime.importing import speed_up_imports
 
 app = typer.Typer(add_completion=False, pretty_exceptions_enable=False, no_args_is_help=True)
 
@@ -45,7 +45,7 @@ def run(
     hurry_alerts: Annotated[bool, typer.Option(help="Cut the waits and windows of the alert rules short.")] = False,
 ) -> None:
     """Run the daemon in the foreground until SIGTERM or SIGINT."""
-    with importing():
+    with speed_up_imports():
         from dwd.node.config.load import load
         from dwd.node.main import run_daemon
         from dwd.node.ports import Ports
@@ -77,8 +77,8 @@ def device(
     faults: Path | None = None,
 ) -> None:
     """Run the process of a device with the same faults. The daemon starts it."""
-    join_daemon(build)
-    with importing():
+    bind_to_daemon(build)
+    with speed_up_imports():
         from dwd.node.config.load import load
         from dwd.node.device_processes.process import run_process
         from dwd.testing.ports import device_ports
@@ -98,8 +98,8 @@ def run_shard_process(
     faults: Path | None = None,
 ) -> None:
     """Run a shard process with the same faults. The daemon starts it."""
-    join_daemon(build)
-    with importing():
+    bind_to_daemon(build)
+    with speed_up_imports():
         from dwd.node.config.load import load
         from dwd.node.shard_processes.process import run_process
         from dwd.testing.ports import open_machine_server

@@ -7,13 +7,13 @@ from pathlib import Path
 from dwd.base.errors import StorageFailed
 
 
-def missing(path: Path) -> StorageFailed:
+def build_enoent_error(path: Path) -> StorageFailed:
     return StorageFailed("storage.failed", f"ENOENT: {path}", errno="ENOENT")
 
 
-def refused(doing: str) -> StorageFailed:
+def build_erofs_error(doing: str) -> StorageFailed:
     return StorageFailed("storage.failed", f"EROFS while {doing}", errno="EROFS")
 
 
-def failed(doing: str) -> StorageFailed:
+def build_eio_error(doing: str) -> StorageFailed:
     return StorageFailed("storage.failed", f"EIO while {doing}", errno="EIO")

@@ -9,9 +9,9 @@ from pathlib import Path
 from dwd.base.errors import NoSpace, StorageFailed
 from dwd.runtime.files import Buffer, File, Files
 from dwd.runtime.os_files import write_durably
-from dwd.runtime.system_errors import shortage
-from dwd.testing.errors import failed, refused
-from dwd.testing.files import all_or_none
+from dwd.runtime.system_errors import build_shortage_error
+from dwd.testing.errors import build_eio_error, build_erofs_error
+from dwd.testing.files import read_whole_range
 
 
 class FaultyFiles:
@@ -43,7 +43,7 @@ class FaultyFiles:
         self.check()
         self._take_descriptor(path)
         if writable and self.read_only:
-            raise refused(f"opening {path}")
+            raise build_erofs_error(f"opening {path}")
         if create and not self.inner.exists(path):
             self.step()
         return _FaultyFile(self, self.inner.open(path, create=create, writable=writable), path)
@@ -92,21 +92,21 @@ class FaultyFiles:
 
     def _take_descriptor(self, path: Path) -> None:
         if self.lacks_descriptors:
-            raise shortage(errno.EMFILE, f"opening {path}")
+            raise build_shortage_error(errno.EMFILE, f"opening {path}")
 
     def check(self) -> None:
         if self.dead:
-            raise failed("the machine stopped")
+            raise build_eio_error("the machine stopped")
 
     def step(self) -> None:
         """Counts one mutation. Raises StorageFailed once `steps` is used up."""
         self.check()
         if self.read_only:
-            raise refused("writing")
+            raise build_erofs_error("writing")
         if self.steps is not None:
             if self.steps == 0:
                 self.dead = True
-                raise failed("the machine stopped")
+                raise build_eio_error("the machine stopped")
             self.steps -= 1
 
     def take_space(self, growth: int) -> int:
@@ -137,7 +137,7 @@ class _FaultyFile:
         if self._files.failing_writes > 0:
             self._files.failing_writes -= 1
             _ = self._inner.write_at(offset, [content[: len(content) // 2]])
-            raise failed(f"writing {self._path}")
+            raise build_eio_error(f"writing {self._path}")
         growth = max(0, offset + len(content) - self._inner.size())
         fits = len(content) - growth + self._files.take_space(growth)
         written = self._inner.write_at(offset, [content[:fits]])
@@ -149,7 +149,7 @@ class _FaultyFile:
         self._files.check()
         begin, end = self._files.failing_ranges.get(self._path, (0, 0))
         if self._files.read_fails or (offset < end and begin < offset + length):
-            raise failed(f"reading {self._path}")
+            raise build_eio_error(f"reading {self._path}")
         content = bytearray(self._inner.read_at(offset, length))
         for position, mask in self._files.read_flips.get(self._path, {}).items():
             if offset <= position < offset + len(content):
@@ -157,14 +157,14 @@ class _FaultyFile:
         return bytes(content)
 
     def read_cached(self, offset: int, length: int) -> Buffer | None:
-        return all_or_none(self, offset, length)
+        return read_whole_range(self, offset, length)
 
     def sync(self) -> None:
         if self._files.before_sync is not None:
             self._files.before_sync()
         self._files.step()
         if self._files.sync_fails:
-            raise failed(f"syncing {self._path}")
+            raise build_eio_error(f"syncing {self._path}")
         self._inner.sync()
 
     def allocate(self, length: int) -> None:

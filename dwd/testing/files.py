@@ -16,7 +16,7 @@ from dwd.base.errors import DwError, NoSpace, StorageFailed
 from dwd.base.units import GIB
 from dwd.runtime.files import Buffer, File
 from dwd.runtime.os_files import write_durably
-from dwd.testing.errors import failed, missing
+from dwd.testing.errors import build_eio_error, build_enoent_error
 from dwd.testing.inodes import Inode, NameChange, Resize, Write, after_power_loss, apply_content, apply_names
 
 
@@ -41,7 +41,7 @@ class MemoryFiles:
             inode = self._names.get(path)
             if inode is None:
                 if not create:
-                    raise missing(path)
+                    raise build_enoent_error(path)
                 self._check_directory(path.parent)
                 inode = Inode()
                 self._change(NameChange(directories=frozenset({path.parent}), links=((path, inode),)))
@@ -140,12 +140,12 @@ class MemoryFiles:
     def _get_inode(self, path: Path) -> Inode:
         inode = self._names.get(path)
         if inode is None:
-            raise missing(path)
+            raise build_enoent_error(path)
         return inode
 
     def _check_directory(self, path: Path) -> None:
         if path not in self._directories:
-            raise missing(path)
+            raise build_enoent_error(path)
 
 
 class _MemoryFile:
@@ -173,7 +173,7 @@ class _MemoryFile:
             return bytes(self._inode.seen[offset : offset + length])
 
     def read_cached(self, offset: int, length: int) -> Buffer | None:
-        return all_or_none(self, offset, length)
+        return read_whole_range(self, offset, length)
 
     def sync(self) -> None:
         with self._files.lock:
@@ -182,12 +182,12 @@ class _MemoryFile:
             if self._files.loses_next_sync:
                 self._files.loses_next_sync, inode.has_lost_pages = False, True
                 inode.unsynced = [change for change in inode.unsynced if isinstance(change, Resize)]
-                raise failed(f"syncing {self._path}")
+                raise build_eio_error(f"syncing {self._path}")
             for change in inode.unsynced:
                 apply_content(inode.durable, change)
             inode.unsynced = []
             if not self._files.is_linked(inode):
-                raise missing(self._path)
+                raise build_enoent_error(self._path)
 
     def allocate(self, length: int) -> None:
         with self._files.lock:
@@ -237,7 +237,7 @@ class _MemoryFile:
             raise StorageFailed("storage.failed", f"EBADF while using {self._path}", errno="EBADF")
 
 
-def all_or_none(file: File, offset: int, length: int) -> bytes | None:
+def read_whole_range(file: File, offset: int, length: int) -> bytes | None:
     """Implements `File.read_cached` for a fully cached file: returns the whole range or None."""
     try:
         content = file.read_at(offset, length)

@@ -18,7 +18,7 @@ from dwd.node.device_processes.messages import ProcessConfig
 from dwd.node.device_processes.process import ProcessPorts
 from dwd.node.ports import Disk, Ports
 from dwd.runtime.clock import SystemClock
-from dwd.runtime.undo_log import UndoLog, of_child
+from dwd.runtime.undo_log import UndoLog, lock_child_directory
 from dwd.testing.faults import Faults
 from dwd.testing.recording_files import RecordingFiles
 from dwd.testing.recording_vfs import RECORDING_VFS, RecordingVfs
@@ -52,7 +52,7 @@ async def device_ports(
 ) -> AsyncIterator[ProcessPorts]:
     """Yields the recording and fault-injecting I/O interfaces for a device process."""
     async with AsyncExitStack() as stack:
-        own = stack.enter_context(of_child(undo, hex_id(config.marker.device))) if undo else None
+        own = stack.enter_context(lock_child_directory(undo, hex_id(config.marker.device))) if undo else None
         ports = await stack.enter_async_context(_open_child_ports(settings, rules, own, ignoring))
         yield ProcessPorts(files=ports.disk.files, vfs=ports.disk.vfs, clock=ports.clock, fragments=ports.fragments)
 
@@ -64,7 +64,7 @@ async def open_machine_server(
     """Yields the server of a shard process. It shares the daemon's undo log, because both write the same databases."""
     async with AsyncExitStack() as stack:
         if undo is not None:  # the lock makes `drop_unsynced` wait until this process has exited
-            _ = stack.enter_context(of_child(undo, f"shards-{os.getpid()}"))
+            _ = stack.enter_context(lock_child_directory(undo, f"shards-{os.getpid()}"))
         ports = await stack.enter_async_context(_open_child_ports(settings, rules, undo, ignoring))
         yield _LoggingServer(ports.disk.files, ports.disk.vfs)
 

@@ -43,7 +43,7 @@ from dwd.objects.access.facts import RequestFacts, context_of
 from dwd.objects.access.principals import ANONYMOUS
 from dwd.objects.completion import complete
 from dwd.objects.s3protocol.dates import parse_http_date
-from dwd.objects.s3protocol.encoded_words import header_text
+from dwd.objects.s3protocol.encoded_words import encode_header_text
 from dwd.objects.s3protocol.signing import canonical_query
 from dwd.objects.values import NO_CLAIM, ChecksumKind, CompletedPart, ListPage, ObjectHeaders, ObjectInfo, UploadInfo
 from dwd.raft.core.types import ZERO_INDEX
@@ -132,7 +132,7 @@ def heads() -> Iterator[Case]:
     yield "key of 16 KiB, encoded", lambda: parse_head("GET", "/b/" + "%C3%A9" * (LINE_BYTES // 6), {})
     yield "3,000 empty parameters", lambda: parse_head("GET", "/b?" + "a=%41&" * 3_000, {})
     yield "metadata of 240 lines", lambda: read_object_headers(headers)
-    yield "metadata back, not ASCII", lambda: [header_text("é" * 2_048) for _ in range(6)]
+    yield "metadata back, not ASCII", lambda: [encode_header_text("é" * 2_048) for _ in range(6)]
     yield "range of 16,000 digits", lambda: parse_range("bytes=0-" + "9" * 16_000)
     yield "date of 16 KiB", lambda: parse_http_date("Mon, " * 3_000)
     yield "list of 4,000 entity tags", lambda: parse_etags('"a",' * 4_000)

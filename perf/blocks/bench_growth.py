@@ -167,7 +167,7 @@ async def spread_fragments(device: Path) -> None:
         await volumes.open("growth", lambda _: None)
         old_segments = volumes.list_segments()
         for key, place in index.page(FragmentKey(BlockId(b""), 0), sys.maxsize, b"\xff"):
-            raw = volumes.raw(key, place)
+            raw = volumes.read_raw(key, place)
             await volumes.put([(key, raw[: place.head], raw[place.head :])])
         await volumes.flush()
         for segment in old_segments:

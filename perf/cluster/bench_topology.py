@@ -96,7 +96,7 @@ def measure(nodes: int) -> str:
     )
     zone = {row.node for row in picture.topology.nodes if row.domain.zone == "z0"}
     tree = seconds(lambda: tree_reply(picture, "device").SerializeToString())
-    verdict = seconds(lambda: GoalChecker(picture).judge(aim))
+    verdict = seconds(lambda: GoalChecker(picture).check_goal(aim))
     proof = seconds(lambda: preflight(picture, zone, {policy: "b"}))
     return f"{nodes:>6,} {picture.in_use[0].partitions:>11,} {tree:>7.3f} {verdict:>7.3f} {proof:>11.3f}"
 

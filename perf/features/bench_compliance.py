@@ -18,7 +18,7 @@ from pathlib import Path
 from statistics import median
 
 from dwctl.dev.layout import DevFolder
-from dwctl.dev.tls import offer_tls
+from dwctl.dev.tls import ensure_s3_certificate
 from perf.harness import s3_load
 from perf.harness.aims import KIB
 from perf.harness.cluster import WITHOUT_NUMBER, Cluster, dwctl
@@ -126,7 +126,7 @@ def main() -> None:
     print(f"load average at the start: {os.getloadavg()[0]:.2f}")
     with tempfile.TemporaryDirectory(prefix="dwd-trust-") as scratch:
         folder = Path(scratch)
-        offer_tls(DevFolder(root=folder / "dwd"))
+        ensure_s3_certificate(DevFolder(root=folder / "dwd"))
         cluster = Cluster.up(folder / "dwd", nodes=options.nodes, profile="auto", environment=Meter.environment(folder))
         try:
             os.environ["SSL_CERT_FILE"] = cluster.s3["ca_bundle"]

@@ -49,7 +49,7 @@ def monitor_seconds(effect: Effect) -> float:
     for _ in range(5):
         began = time.process_time()
         for request.key in keys:
-            sentry.screen(request)
+            sentry.check_before_auth(request)
             sentry.check(request)
             sentry.observe(request)
         best = min(best, time.process_time() - began)
@@ -84,7 +84,7 @@ def flood(judge: Analyzer) -> float:
         )
         failures = (Failures(address=name, keys={name: 6}, unknown={1}) for name in names[:ADDRESSES_MAX])
         round_ = Round(now_ms=CLOCK.unix_ms(), policy=DEFAULTS, directory=ACCOUNTS, lockouts=lockouts, allowances=())
-        turns = judge.judge(round_, [Report(uses=tuple(uses), failures=tuple(failures))])
+        turns = judge.analyze(round_, [Report(uses=tuple(uses), failures=tuple(failures))])
         began = time.process_time()
         for _ in turns:
             began, longest = time.process_time(), max(longest, time.process_time() - began)

@@ -68,7 +68,7 @@ class Bench:
 
     async def ask(self, queries: list[Query], span: Span) -> float:
         began = time.process_time()
-        await self.local.tell("n1", queries, span, self.clock.unix_ms(), self.clock.monotonic() + 1)
+        await self.local.evaluate_partials("n1", queries, span, self.clock.unix_ms(), self.clock.monotonic() + 1)
         return time.process_time() - began
 
     def _thread(self, work: Callable[[], Any]) -> asyncio.Future[Any]:

@@ -94,7 +94,7 @@ async def scrapes() -> bool:
                 figures = f"{times[0]:9.1f}{median(times):10.1f}{max(turns):13.1f}{sizes[0] / KIB:7.0f}"
                 print(f"{name:<32}{figures}{' !' * missed}")
             for one in made:
-                one.forget("operation", {"write"})
+                one.remove_series("operation", {"write"})
     print(f"The aims are {SCRAPE_MS_MAX:g} ms for a scrape and {TURN_MS_MAX:g} ms for a turn.")
     return met
 

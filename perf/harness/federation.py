@@ -57,7 +57,7 @@ class Federation:
 
     def carried_bytes(self) -> int:
         """Returns what has passed between eu and us, both ways together."""
-        carried = links.carried(DevFolder(root=self.folder))
+        carried = links.fetch_byte_counts(DevFolder(root=self.folder))
         return carried["eu", "us"] + carried["us", "eu"]
 
 

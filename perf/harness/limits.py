@@ -21,7 +21,7 @@ import pyeclib.ec_iface
 from dwd.base.ids import ClusterId, NodeId
 from dwd.blocks.isal import fragment_math
 from dwd.net.pki.authority import create_authority
-from dwd.net.pki.credentials import request_certificate
+from dwd.net.pki.credentials import generate_key_and_csr
 from dwd.net.pki.peers import node_server_name
 from dwd.net.rpc.options import channel_options, server_options
 from dwd.runtime.clock import SystemClock
@@ -78,7 +78,7 @@ def _stream(folder: Path) -> tuple[float, float]:
     folder.mkdir()
     clock = SystemClock()
     authority = create_authority(ClusterId("c1" * 16), clock=clock)
-    request = request_certificate()
+    request = generate_key_and_csr()
     certificate = authority.sign_node(request.request, NODE, clock=clock)
     for name, content in (("authority", authority.certificate), ("certificate", certificate), ("key", request.key)):
         (folder / name).write_bytes(content)

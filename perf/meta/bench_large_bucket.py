@@ -75,7 +75,7 @@ def shard_of(folder: Path, node: str = "n1") -> tuple[SqliteMachine, GroupReader
 
 def bucket_of(machine: SqliteMachine, reader: GroupReader) -> tuple[int, int]:
     """Return the bucket's epoch, and how many objects stand beside the model."""
-    row = reader.inside(
+    row = reader.run_in_transaction(
         lambda tx: tx.row("SELECT epoch, objects FROM buckets WHERE bucket = ?", (BUCKET,)),
         index_min=machine.position().index,
     )

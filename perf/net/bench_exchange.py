@@ -37,7 +37,7 @@ from dwd.blocks.ports import Owner
 from dwd.blocks.rpc.client import RemoteFragments
 from dwd.blocks.rpc.server import FragmentServer
 from dwd.net.pki.authority import Authority, create_authority
-from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.rpc.channels import ChannelKind, Channels
 from dwd.net.rpc.exchange.client import RpcClient
 from dwd.net.rpc.exchange.core.batches import Pieces, ScatteringCodec, size_of
@@ -140,7 +140,7 @@ def show(figures: Sequence[Figure]) -> None:
 
 
 def credential(authority: Authority, node: NodeId) -> Credential:
-    made = request_certificate()
+    made = generate_key_and_csr()
     certificate = authority.sign_node(made.request, node, clock=CLOCK)
     return Credential(cluster_id=CLUSTER, authority=authority.certificate, certificate=certificate, key=made.key)
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from obstore.store import S3Store
 
 from dwctl.dev.links import Rule
-from dwctl.dev.relay import HOST, Way, carry
+from dwctl.dev.relay import HOST, Way, proxy_connection
 from perf.harness.federation import store_of
 from perf.peers.seaweedfs import SeaweedFS
 from tests.integration.clients import client_at
@@ -31,9 +31,9 @@ async def sites(weed: Path, folder: Path, bucket: str, *, trip_ms: int) -> Async
             site.up()
             client_at(site.s3, site.s3["endpoint"]).create_bucket(Bucket=bucket)
         way, relayed = Way(), []
-        way.obey(Rule(delay_ms=trip_ms / 2))
+        way.apply_rule(Rule(delay_ms=trip_ms / 2))
         for port in far.filer_ports:
-            server = await asyncio.start_server(partial(carry, way, way, port), HOST, 0)
+            server = await asyncio.start_server(partial(proxy_connection, way, way, port), HOST, 0)
             stack.callback(server.close)
             relayed.append(server.sockets[0].getsockname()[1])
         a, b = (f"{HOST}:{http}.{grpc}" for http, grpc in (near.filer_ports, relayed))

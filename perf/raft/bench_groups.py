@@ -35,7 +35,7 @@ from dwd.raft.host.host import Host
 from dwd.raft.log.store import RaftLog
 from dwd.raft.options import HostOptions
 from dwd.raft.transport import Parcel, SnapshotItem, SnapshotRequest, TransportHandler
-from dwd.runtime.allocator import give_memory_back
+from dwd.runtime.allocator import configure_malloc
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.serial import ThreadLanes
@@ -188,7 +188,7 @@ def main(arguments: Iterable[str] | None = None) -> None:
     parser.add_argument("--members", type=int, default=3, help="nodes, each with a replica of every group")
     parser.add_argument("--dir", type=Path, help="where databases are made (removed afterwards); default: a new one")
     options = parser.parse_args(list(arguments) if arguments is not None else None)
-    give_memory_back()
+    configure_malloc()
     logging.getLogger().setLevel(logging.ERROR)
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR))
     with tempfile.TemporaryDirectory(prefix="dwd-groups-", dir=options.dir) as folder:

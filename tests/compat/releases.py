@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from dwd.base.releases import releases_among
+from dwd.base.releases import parse_releases
 
 KEPT = Path(__file__).with_name("kept")
-RELEASES = [str(release) for release in releases_among(path.name for path in KEPT.iterdir())]
+RELEASES = [str(release) for release in parse_releases(path.name for path in KEPT.iterdir())]
 SURFACE, DATA = "surface.txt.xz", "data.tar.xz"
 PYTHON_NAMES = "python_names.json.xz"
 EXAMPLE_SUFFIX = ".py.txt"

@@ -79,7 +79,7 @@ class Service:
             elif how == HOLD:
                 self.gate.add_done_callback(lambda _, call=call, size=size: stream.answer(call, [b"\0", bytes(size)]))
             elif how == RAISE:
-                stream.carry_out(call, self._raise)
+                stream.respond_in_task(call, self._raise)
 
     async def _raise(self) -> Pieces:
         raise ValueError("a bug")

@@ -13,7 +13,7 @@ import pytest
 
 from dwd.base.ids import ClusterId, NodeId
 from dwd.net.pki.authority import Authority, create_authority
-from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.rpc.bulk import dialer, listener
 from dwd.net.rpc.bulk.tickets import BulkMode
 from dwd.net.rpc.channels import Channels
@@ -58,7 +58,7 @@ class Everyone:
 
 
 def credential_of(authority: Authority, node: NodeId) -> Credential:
-    made = request_certificate()
+    made = generate_key_and_csr()
     certificate = authority.sign_node(made.request, node, clock=SystemClock())
     return Credential(cluster_id=CLUSTER, authority=authority.certificate, certificate=certificate, key=made.key)
 

@@ -20,7 +20,7 @@ import pytest
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import finish
 from dwd.objects.access.acl import Canned, canned_acl
-from dwd.objects.access.actions import actions_like
+from dwd.objects.access.actions import match_actions
 from dwd.objects.access.decide import BucketRules, ObjectRules, Request, decide
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.facts import RequestFacts, context_of, existing_tag_keys
@@ -115,7 +115,7 @@ class Scenario:
         principal = principal_of(who)
         said = {**existing_tag_keys(tags), **said_of(more)}
         context = context_of(facts_of(more), principal, self.rules.owner, said)
-        (wanted,) = actions_like(f"s3:{action}")
+        (wanted,) = match_actions(f"s3:{action}")
         request = Request(action=wanted, principal=principal, context=context, bucket=self.bucket, key=key, found=found)
         return str(decide(request, self.rules))
 

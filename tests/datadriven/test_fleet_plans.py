@@ -24,7 +24,7 @@ from dwd.cluster.decommission.core.departure import Departure, plan_departure
 from dwd.cluster.decommission.core.facts import Facts, GroupFacts, Space
 from dwd.meta.core.absences import AbsenceKind, key_of
 from dwd.meta.core.control.rows import Domain, Liveness, NodeRow, NodeStanding, SettingRow
-from dwd.meta.core.membership import desired
+from dwd.meta.core.membership import choose_members
 from dwd.meta.core.pins import Pin, encode_pin, setting_of
 from dwd.raft.core.types import EMPTY_CONFIGURATION, Configuration, Member, MemberRole
 from tests.support.raft.scenario import parse, write
@@ -85,7 +85,7 @@ class Scenario:
     def do_groups(self, shards: str, voters: str = "") -> None:
         for number in range(int(shards) + 1):
             group = GroupId(number) if number else CONTROL_GROUP
-            wanted = desired(list(self.rows.values()), EMPTY_CONFIGURATION, everywhere=number == 0)
+            wanted = choose_members(list(self.rows.values()), EMPTY_CONFIGURATION, everywhere=number == 0)
             chosen = (
                 [int(v) for v in voters.partition("=")[2].split(",")] if voters else [int(n) for n in wanted.voters]
             )

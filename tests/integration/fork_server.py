@@ -31,10 +31,10 @@ REQUEST_BYTES_MAX = 1 << 20
 def import_dwd() -> None:
     """Imports what `dwd run` does, after `main` has set the variables that grpc reads when it is imported."""
     from dwd.node.cli import main  # noqa: PLC0415
-    from dwd.runtime.importing import importing  # noqa: PLC0415
+    from dwd.runtime.importing import speed_up_imports  # noqa: PLC0415
 
     main(lambda: None)
-    with importing():
+    with speed_up_imports():
         for name in ("config.load", "node.main", "node.initialise", "node.joining", "node.check"):
             import_module(f"dwd.{name}")
 

@@ -64,7 +64,7 @@ class Grpc:
 
     @contextmanager
     def send(self, text: str, *values: str) -> Iterator[Iterator[Row]]:
-        with connected(replace(read_cluster(self.context), nodes=()).reached_at([self.address])) as client:
+        with connected(replace(read_cluster(self.context), nodes=()).with_addresses_first([self.address])) as client:
             parameters = {str(number): {"value": value} for number, value in enumerate(values, start=1)}
             request = client.sql_pb.RunQueryRequest(text=text, parameters=parameters)
             call = client.sql.RunQuery(request, timeout=COMMAND_SECONDS)

@@ -10,7 +10,7 @@ from threading import Event
 
 import pytest
 
-from dwd.runtime.resources import kernel_text
+from dwd.runtime.resources import read_kernel_file
 from tests.integration.clients import Anywhere
 from tests.integration.harness import Cluster, until
 
@@ -19,9 +19,9 @@ WRITERS = 6
 
 
 def find_applying_process(daemon: int, *, other_than: int = 0) -> int:
-    for pid in map(int, kernel_text(Path(f"/proc/{daemon}/task/{daemon}/children")).split()):
-        is_shard_process = pid != other_than and "shard_processes" in kernel_text(Path(f"/proc/{pid}/cmdline"))
-        if is_shard_process and "state.db-shm" in kernel_text(Path(f"/proc/{pid}/maps")):
+    for pid in map(int, read_kernel_file(Path(f"/proc/{daemon}/task/{daemon}/children")).split()):
+        is_shard_process = pid != other_than and "shard_processes" in read_kernel_file(Path(f"/proc/{pid}/cmdline"))
+        if is_shard_process and "state.db-shm" in read_kernel_file(Path(f"/proc/{pid}/maps")):
             return pid
     return 0
 

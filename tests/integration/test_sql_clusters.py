@@ -11,7 +11,7 @@ import pyarrow as pa
 import pytest
 
 from dwctl.dev.layout import DevFolder
-from dwctl.dev.tls import offer_tls
+from dwctl.dev.tls import ensure_s3_certificate
 from tests.integration.clients import client_at
 from tests.integration.harness import Cluster, until
 from tests.integration.sql_doors import Door, Footprint, Grpc, Postgres, Refused, Rest, ask, outcome, state_of
@@ -66,7 +66,7 @@ def test_a_query_is_right_or_fails_when_nodes_with_its_fragments_die(make_cluste
 
 
 def test_a_bucket_under_hipaa_gives_to_sql_only_what_it_gives_to_s3(make_cluster: MakeCluster, tmp_path: Path) -> None:
-    offer_tls(DevFolder(root=tmp_path / "own"))
+    ensure_s3_certificate(DevFolder(root=tmp_path / "own"))
     cluster = make_cluster(1, options=("--sql",))
     keys, dwctl, doors = cluster.document["s3"], cluster.dwctl, doors_of(cluster)
     dwctl("settings", "set", "sql.watch.failures=off").good()

@@ -19,7 +19,7 @@ import pytest
 
 from dwd.features.sql.core.statements import Statement
 from dwd.features.sql.engine.pool import SPARES
-from dwd.features.sql.guard.watch import inspect
+from dwd.features.sql.guard.watch import detect_injections
 from tests.integration.harness import until
 from tests.integration.owasp import SECRET, Target, attacked
 from tests.integration.sql_doors import Door, Footprint, Grpc, Refused, ask, outcome, state_of
@@ -123,7 +123,9 @@ def test_an_attack_in_a_parameter_is_only_a_value(door: Door) -> None:
 
 
 def test_an_attack_in_the_text_is_refused_and_alerts(target: Target, door: Door) -> None:
-    texts = [text for text in _attack_texts() if inspect(Statement(text=text))]  # `make sql-guard` counts the others
+    texts = [
+        text for text in _attack_texts() if detect_injections(Statement(text=text))
+    ]  # `make sql-guard` counts the others
     assert len(texts) > 50
     with set_to(target, "sql.watch.answer=refuse"):
         found = {text: state_of(ask(door, text)) for text in texts}

@@ -69,7 +69,9 @@ def test_the_daemon_takes_the_settings_of_the_chart(words, tmp_path):
     assert (prepare["name"], daemon["name"]) == (PREPARE, DAEMON)
     assert f"--config={release_check.CONFIG}" in prepare["command"]
     assert str(settings.advertise) == "dwd-0.dwd-nodes.default.svc.cluster.local:7400"
-    assert {address.port for address in settings.bound.values()} == {one["containerPort"] for one in daemon["ports"]}
+    assert {address.port for address in settings.listen_addresses.values()} == {
+        one["containerPort"] for one in daemon["ports"]
+    }
     assert pod["terminationGracePeriodSeconds"] > settings.stop.notice_seconds + settings.stop.drain_seconds
     assert pod["enableServiceLinks"] is False
     assert {str(one.path) for one in settings.device} <= {one["mountPath"] for one in daemon["volumeMounts"]}

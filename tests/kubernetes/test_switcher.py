@@ -136,7 +136,7 @@ async def test_the_pods_may_change_nothing_but_their_release(chart):
         with pytest.raises(InvalidArgument, match="may change only the release"):
             await api.patch(Resource.STATEFUL_SET, "dwd", changes)
     for changes in ({"image": "intruder:1.1.0"}, {"envFrom": [{"secretRef": {"name": "dwd-authority"}}]}, {"env": []}):
-        patch = release_check.addition(await api.get(Resource.POD, "dwd-0"), f"dwd:{NEW}")
+        patch = release_check.build_check_patch(await api.get(Resource.POD, "dwd-0"), f"dwd:{NEW}")
         patch["spec"]["ephemeralContainers"][0].update(changes)
         with pytest.raises(DwError, match="may add only a container of its own image"):
             await api.patch(Resource.EPHEMERAL_CONTAINERS, "dwd-0", patch)

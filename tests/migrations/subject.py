@@ -79,9 +79,9 @@ class Subject(Group):
         while command := stepper.next(self.ledger()):
             try:
                 self.send(command)
-                stepper.passed()
+                stepper.record_success()
             except Conflict as error:
-                if not stepper.narrows(command, error):
+                if not stepper.shrink_failed_batch(command, error):
                     raise
             yield command
 

@@ -19,7 +19,7 @@ from dwd.objects.s3client.credentials import FixedCredentials
 from dwd.objects.s3client.ports import RemoteBucket
 from dwd.objects.s3client.probe import MemoryFeatures
 from dwd.objects.s3client.server import Server
-from dwd.objects.transfer.lookup import matches
+from dwd.objects.transfer.lookup import find_counterparts
 from dwd.runtime.clock import SystemClock, SystemRng
 from tests.contract.remote_bucket_contract import HEADERS, STRANGE_KEYS, RemoteBucketContract, listed
 from tests.s3.second_servers import SERVERS, SecondServer
@@ -60,7 +60,9 @@ class OnSecondServer(RemoteBucketContract):
         objects = [one async for page in bucket.pages() for one in page]
         for number, one in enumerate(objects, 1):
             assert await listed(bucket, after=one.key) == [later.key for later in objects[number:]]
-        assert "a/1" in await matches(bucket, [one for one in objects if one.key == "a/1"], prefix="", after="a-b")
+        assert "a/1" in await find_counterparts(
+            bucket, [one for one in objects if one.key == "a/1"], prefix="", after="a-b"
+        )
 
     @pytest.mark.campaign
     async def test_one_writer_creates_a_file_when_several_try(self, bucket: HttpBucket) -> None:

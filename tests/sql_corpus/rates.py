@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from dwd.features.sql.core.statements import Statement
-from dwd.features.sql.guard.watch import inspect
+from dwd.features.sql.guard.watch import detect_injections
 from tests.sql_corpus import sqlmap
 from tests.sql_corpus.attacks import attacks
 from tests.sql_corpus.ordinary import statements
@@ -22,7 +22,7 @@ def flagged(title: str, corpus: Iterable[tuple[str, Statement]], *, show: bool |
     """Prints and returns the share of each part that has findings. Statements with the verdict `show` are listed."""
     total, found = Counter[str](), Counter[str]()
     for part, statement in corpus:
-        findings = inspect(statement)
+        findings = detect_injections(statement)
         total.update((part, "all"))
         found.update((part, "all") if findings else ())
         if bool(findings) is show:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
-from dwd.runtime.resources import kernel_text
+from dwd.runtime.resources import read_kernel_file
 from dwd.testing.ports import APPLIED_EVENT
 
 
@@ -28,7 +28,7 @@ def has_shard_processes() -> bool:
 def find_shard_processes(folder: DevFolder, name: str) -> set[int]:
     """Returns the node's running shard processes that have applied entries."""
     daemon = processes.live_pid(folder, name)
-    children = kernel_text(Path(f"/proc/{daemon}/task/{daemon}/children")).split()
+    children = read_kernel_file(Path(f"/proc/{daemon}/task/{daemon}/children")).split()
     lines = folder.log(name).read_text(errors="replace").split("\n")[:-1]
     return {json.loads(line)["pid"] for line in lines if APPLIED_EVENT in line} & set(map(int, children))
 

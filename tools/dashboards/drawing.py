@@ -85,7 +85,7 @@ def _variable(name: str) -> dashboard.QueryVariable:
 
 
 def _variables(query: Query, line: Line) -> list[str]:
-    bucket = "bucket" in catalogue.declared(query.metric).labels
+    bucket = "bucket" in catalogue.find_metric(query.metric).labels
     return ["region", "cluster", *["node"] * (not line.of_leader), *["bucket"] * bucket]
 
 
@@ -99,7 +99,9 @@ def _widths(panels: tuple[Panel, ...]) -> list[int]:
 
 def _panel(panel: Panel) -> Any:
     made = _graph(panel) if panel.look in {Look.GRAPH, Look.STACKED} else _present_value(panel)
-    unit = panel.unit or catalogue.unit_of(catalogue.declared(panel.lines[0].query.metric), panel.lines[0].query.read)
+    unit = panel.unit or catalogue.unit_of(
+        catalogue.find_metric(panel.lines[0].query.metric), panel.lines[0].query.read
+    )
     made.title(panel.title).description(panel.meaning).datasource(SOURCE)
     made.unit(UNITS.get(unit, units.OpsPerSecond if unit.endswith("/s") else units.Short))
     steps = [models.Threshold(value=value, color=colour) for value, colour in panel.limits or ((0, "blue"),)]

@@ -68,10 +68,10 @@ def line(
     **patterns: str,
 ) -> Line:
     """Reads `dwd.METRIC`, in the usual way of its kind unless told. Further keywords are patterns for labels."""
-    instrument = catalogue.declared(metric)
+    instrument = catalogue.find_metric(metric)
     query = Query(
         metric=instrument.name,
-        read=read or catalogue.reads(instrument)[0],
+        read=read or catalogue.supported_reads(instrument)[0],
         where=tuple(Matcher(label, pattern, Match.PATTERN) for label, pattern in patterns.items()),
         by=tuple(by.split()),
         combine=combine,

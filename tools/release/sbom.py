@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from packageurl import PackageURL
 
 from dwd.features.vulnerabilities.core.sbom import sbom
-from dwd.features.vulnerabilities.inventory import installed
+from dwd.features.vulnerabilities.inventory import list_installed_components
 from dwd.runtime.clock import SystemClock
 
 QUERY = ("/usr/bin/dpkg-query", "--show", "--showformat=${db:Status-Status} ${Package} ${Version} ${Architecture}\n")
@@ -35,7 +35,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--system", action="store_true")
     system = parser.parse_args().system
-    document = json.loads(sbom(installed(system=system), now_unix_ms=SystemClock().unix_ms()))
+    document = json.loads(sbom(list_installed_components(system=system), now_unix_ms=SystemClock().unix_ms()))
     if system:
         document["components"] += system_packages()
     json.dump(document, sys.stdout, indent=1)

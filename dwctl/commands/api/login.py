@@ -48,7 +48,7 @@ def login(
     with tempfile.TemporaryDirectory() as scratch:
         _ = (authority := Path(scratch, "authority.pem")).write_text(str(granted.get("authority")))
         who = log_in([str(granted.get("grpc"))], authority, str(granted["token"]), folder)
-    chosen = contexts.remember(name, folder / "cluster.json")
+    chosen = contexts.save_current_context(name, folder / "cluster.json")
     sink.value(
         {"context": chosen, "name": granted.get("name"), "role": who.role, "ends_unix_ms": who.ends_unix_ms},
         f"signed in as {granted.get('name')} with role {who.role} until {when(who.ends_unix_ms)}; context {chosen}",

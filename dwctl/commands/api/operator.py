@@ -15,9 +15,9 @@ from dwctl.files import write_whole
 from dwctl.output import Output, confirm
 from dwctl.renewal import certificate_request, new_key, renew
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, revoked, table, when
+from dwctl.tables import Column, add_revocation_warning, table, when
 from dwd.base.errors import AlreadyExists, InvariantViolation, NotFound, OutcomeUnknown, StorageFailed, VersionRefused
-from dwd.base.escaping import shell_word
+from dwd.base.escaping import quote_for_shell
 from dwd.base.units import DAY_MS, time_left
 from dwd.base.user_files import read_keys
 
@@ -90,7 +90,7 @@ def add(
         (
             f"added operator {operator.name} as {_format_role(operator)}; the certificate is valid until "
             f"{when(operator.ends_unix_ms)}, and dwctl renews it automatically\nnext: give {out} to {operator.name}, "
-            f"who then runs: dwctl context use {shell_word(out)}"
+            f"who then runs: dwctl context use {quote_for_shell(out)}"
         ),
     )
 
@@ -165,7 +165,10 @@ def revoke(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     """
     confirm(f"Revoke all access for operator {name}?", yes=yes, name=name)
     operator = client.change(client.operators.RevokeOperator, client.operators_pb.RevokeOperatorRequest(name=name))
-    sink.value(as_document(operator), revoked(f"revoked operator {name}; requests in progress stop within seconds"))
+    sink.value(
+        as_document(operator),
+        add_revocation_warning(f"revoked operator {name}; requests in progress stop within seconds"),
+    )
 
 
 def _format_role(operator: operators_pb2.OperatorInfo) -> str:

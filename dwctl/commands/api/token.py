@@ -9,7 +9,7 @@ import typer
 
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, revoked, table, when
+from dwctl.tables import Column, add_revocation_warning, table, when
 from dwd.base.units import time_left
 
 if TYPE_CHECKING:
@@ -110,7 +110,7 @@ def revoke(client: Client, sink: Output, token: IdArgument, yes: YesFlag = False
     """Revoke a token. This takes effect on every node within five seconds."""
     confirm(f"Revoke token {token}?", yes=yes, name=token)
     info = client.change(client.tokens.RevokeToken, client.tokens_pb.RevokeTokenRequest(id=token))
-    sink.value(as_document(info), revoked(f"revoked token {token}"))
+    sink.value(as_document(info), add_revocation_warning(f"revoked token {token}"))
 
 
 def _parse_scope(client: Client, text: str) -> tokens_pb2.Scope:

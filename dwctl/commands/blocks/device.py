@@ -10,8 +10,8 @@ from dwctl.jobs import ForceLastJobFlags, JobFlags, run_job
 from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwctl.tables import Column, table, when
-from dwd.base.short_ids import chosen_id
-from dwd.base.units import format_bytes, natural
+from dwd.base.short_ids import resolve_id_prefix
+from dwd.base.units import format_bytes, natural_sort_key
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import devices_pb2
@@ -43,7 +43,10 @@ NAMES = tuple(column.name if isinstance(column, Column) else column for column i
 def list_(client: Client, sink: Output) -> None:
     """List the devices of all nodes with their state, usage and errors."""
     reply = client.ask(client.devices.ListDevices, client.devices_pb.ListDevicesRequest())
-    rows = [_format_row(device) for device in sorted(reply.devices, key=lambda d: (natural(d.node_name), d.path, d.id))]
+    rows = [
+        _format_row(device)
+        for device in sorted(reply.devices, key=lambda d: (natural_sort_key(d.node_name), d.path, d.id))
+    ]
     document = {"devices": list(map(as_document, reply.devices)), "unused": list(map(as_document, reply.unused))}
     sink.table(table("devices", COLUMNS, rows), document)
     for directory in reply.unused:
@@ -55,7 +58,7 @@ def show(client: Client, sink: Output, device: DeviceArgument) -> None:
     """Show a device's usage, health and last scrub."""
     devices = client.ask(client.devices.ListDevices, client.devices_pb.ListDevicesRequest()).devices
     labels = {entry.id: f"on {entry.node_name or entry.node}" for entry in devices}
-    device_id = chosen_id(device, labels, what="device", see="dwctl device list")
+    device_id = resolve_id_prefix(device, labels, what="device", see="dwctl device list")
     (shown,) = (entry for entry in devices if entry.id == device_id)
     lines = [
         f"{name:<11} {value}" for name, value in zip(NAMES, _format_row(shown), strict=True) if value not in {"-", ""}

@@ -13,7 +13,7 @@ from dwctl.session import STATUS_SECONDS, Client, ContextOption, admin, as_docum
 from dwctl.views import heal_page
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_rate
-from dwd.base.short_ids import chosen_id
+from dwd.base.short_ids import resolve_id_prefix
 from dwd.base.units import counted, format_bytes
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ def status(
         nonlocal peak_bytes
         peak_bytes = max(peak_bytes, reply.todo_bytes) if watch else 0
         now_ms = now_unix_ms()
-        return heal_page.for_people(
+        return heal_page.render_heal_page(
             reply, now_ms=now_ms, width=sink.console().width, height=height, most_bytes=peak_bytes
         )
 
@@ -72,7 +72,7 @@ def ask_status(client: Client) -> heal_pb2.HealStatusReply:
 def _print_status(sink: Output, reply: heal_pb2.HealStatusReply) -> None:
     lines = (heal_page.title(reply), *reply.alarms, *heal_page.lines(reply, now_unix_ms()))
     tables = [heal_page.classes(reply), heal_page.nodes(reply), heal_page.devices(reply)]
-    sink.page(lines, [*tables, heal_page.parked(reply)] if reply.parked else tables, as_document(reply))
+    sink.page(lines, [*tables, heal_page.deferred_repairs_table(reply)] if reply.parked else tables, as_document(reply))
 
 
 @app.command("list", epilog="Example: dwctl heal list --state parked --bucket photos")  # stored text
@@ -106,7 +106,7 @@ def retry(
         raise InvalidArgument("heal.which", "specify either a block or --all")
     if block and len(block) < BLOCK_CHARS:
         parked = {entry.block: f"{entry.bucket}/{entry.key}" for entry in ask_status(client).parked}
-        block = chosen_id(block, parked, what="block", see="dwctl heal status")
+        block = resolve_id_prefix(block, parked, what="block", see="dwctl heal status")
     reply = client.change(client.healing.RetryRepairs, client.heal_pb.RetryRepairsRequest(block=block))
     missing = f"; no response from: {', '.join(reply.unreachable)}" if reply.unreachable else ""
     sink.value(as_document(reply), f"retrying {counted(reply.retried, 'block')}{missing}")

@@ -170,7 +170,7 @@ def _show(planned: layout_pb2.LayoutPlan, sink: Output) -> None:
     if planned.changes:
         sink.table(layout_page.movements(planned), {})
         print_line("")
-        sink.table(layout_page.survivals(planned), {})
+        sink.table(layout_page.loss_tolerance_table(planned), {})
     for line in layout_page.plan_tail(planned):
         sink.note(line)
 

@@ -11,7 +11,7 @@ from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwctl.tables import Column, table, when
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import format_bytes, natural
+from dwd.base.units import format_bytes, natural_sort_key
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import devices_pb2
@@ -64,7 +64,9 @@ def status(client: Client, sink: Output) -> None:
         Column(name="asked by", rank=3),
     )
     shown = [device for device in reply.devices if device.state not in {"lost", "retired"}]
-    rows = [_format_row(device) for device in sorted(shown, key=lambda d: (natural(d.node_name), d.path, d.id))]
+    rows = [
+        _format_row(device) for device in sorted(shown, key=lambda d: (natural_sort_key(d.node_name), d.path, d.id))
+    ]
     sink.table(table("scrubbing", columns, rows), as_document(reply))
     sink.note(_describe_period(reply.scrub_period_days))
 

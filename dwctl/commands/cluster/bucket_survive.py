@@ -32,7 +32,7 @@ def survive(
     request.wishes.add(name="survival.goal", value=goal, bucket=bucket)
     change_settings(client, sink, request, dry_run=dry_run)
     if not (dry_run or sink.as_json) and (status := ask_goal(client, bucket)):
-        sink.note(f"the goal is {goal_words(status)}")
+        sink.note(f"the goal is {describe_goal(status)}")
 
 
 def ask_goal(client: Client, bucket: str) -> topology_pb2.GoalInfo | None:
@@ -41,5 +41,5 @@ def ask_goal(client: Client, bucket: str) -> topology_pb2.GoalInfo | None:
     return next(iter(reply.goals), None)
 
 
-def goal_words(found: topology_pb2.GoalInfo) -> str:
+def describe_goal(found: topology_pb2.GoalInfo) -> str:
     return f"{found.state}: {found.reason}" + (f"; {found.remedy}" if found.remedy else "")

@@ -13,7 +13,7 @@ from dwctl.output import Output
 from dwctl.session import GROUP_MAX, STATUS_SECONDS, Client, ContextOption, admin, as_document
 from dwctl.tables import Column, Table, table, when
 from dwd.base.errors import DwError, InvalidArgument
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.ids import parse_event_name
 from dwd.base.instants import parse_since
 from dwd.base.units import first_few
@@ -90,7 +90,7 @@ def events_table(found: Iterable[events_pb2.Event]) -> Table:
 
 def event_line(event: events_pb2.Event) -> str:
     """Formats the event as one line, for output without a table."""
-    return f"{event.id}  {when(event.unix_ms)}  {visible(_describe(event))}" + (
+    return f"{event.id}  {when(event.unix_ms)}  {escape_invisible(_describe(event))}" + (
         f" (cause: {event.cause})" if event.cause else ""
     )
 

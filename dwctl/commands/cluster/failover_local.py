@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from dwctl.jobs import ForcibleJobFlags, JobFlags, given, run_job
+from dwctl.jobs import ForcibleJobFlags, JobFlags, drop_empty, run_job
 from dwctl.output import Output
 from dwctl.session import Client
 
@@ -31,7 +31,7 @@ def leader(
     reason: ReasonOption = "",
 ) -> None:
     """Move leadership of one group, or of all groups that a node leads. Reports how long service was interrupted."""
-    arguments = given(group=group, node=all_of, to=to, reason=reason)
+    arguments = drop_empty(group=group, node=all_of, to=to, reason=reason)
     run_job(client, sink, "failover.leader", arguments, flags)
 
 
@@ -46,7 +46,7 @@ def node(
     reason: ReasonOption = "",
 ) -> None:
     """Prepare a node for shutdown. It transfers leadership and stops serving clients. No data is moved."""
-    arguments = given(node=node, drain=drain, reason=reason) | ({"return": "yes"} if returning else {})
+    arguments = drop_empty(node=node, drain=drain, reason=reason) | ({"return": "yes"} if returning else {})
     run_job(client, sink, "failover.node", arguments, flags)
 
 
@@ -61,5 +61,5 @@ def zone(
     reason: ReasonOption = "",
 ) -> None:
     """Prepare a zone for shutdown. First verifies that the other zones can run without it."""
-    arguments = given(zone=zone, drain=drain, reason=reason) | ({"return": "yes"} if returning else {})
+    arguments = drop_empty(zone=zone, drain=drain, reason=reason) | ({"return": "yes"} if returning else {})
     run_job(client, sink, "failover.zone", arguments, flags)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.context import learn
+from dwctl.context import save_discovered_nodes
 from dwctl.output import Output, confirm, print_line
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, Table, table, when
@@ -98,7 +98,7 @@ def apply(
             for last in client.stream(client.raft.ApplyRecovery, request, seconds=APPLY_SECONDS):
                 step(last.step)
         if last.finished and client.cluster is not None:
-            learn(client.cluster, (), recovery_epoch=last.epoch)
+            save_discovered_nodes(client.cluster, (), recovery_epoch=last.epoch)
     if not last.finished:
         raise Unavailable("recover.unfinished", "the recovery was interrupted", hint="rerun the same command")
     groups = len(last.groups)

@@ -10,7 +10,7 @@ import typer
 from dwctl.commands.cluster import recover
 from dwctl.commands.cluster.settings import tier
 from dwctl.commands.net import authority
-from dwctl.jobs import concluded, follow_job, start_job
+from dwctl.jobs import follow_job, print_job_result, start_job
 from dwctl.live_view import follow, show
 from dwctl.output import Output
 from dwctl.session import ContextOption, admin, as_document, cluster_status
@@ -50,14 +50,14 @@ def status(
         console = sink.console()
 
         def render_page(reply: admin_pb2.ClusterStatusReply, height: int) -> RenderableType:
-            return status_page.for_people(reply, width=console.width, height=height)
+            return status_page.render_status_page(reply, width=console.width, height=height)
 
         show(console, follow(lambda: admin(context), cluster_status), render_page)
         return
     with admin(context) as client:
         reply = cluster_status(client)
     if sink.on_terminal:
-        sink.console().print(status_page.for_people(reply, width=sink.console().width))
+        sink.console().print(status_page.render_status_page(reply, width=sink.console().width))
     else:
         lines = (status_page.title(reply), *status_page.head(reply), *status_page.reasons(reply))
         sink.page(lines, status_page.tables(reply), as_document(reply))
@@ -81,7 +81,7 @@ def verify(
         job = start_job(client, sink, "cluster.verify", {"pages": "yes" if pages else "no"})
         ended = follow_job(client, sink, job)
     if ended.state != "done":
-        concluded(ended, sink)
+        print_job_result(ended, sink)
     stats = json.loads(ended.result)
     sink.value(
         stats,

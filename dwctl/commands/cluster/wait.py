@@ -26,6 +26,6 @@ def wait(
     try:
         findings = wait_until(lambda: admin(context), checks, time.monotonic() + parse_duration(timeout), sink.note)
     except KeyboardInterrupt:
-        sink.interrupted("stopped waiting", "the cluster is not affected; rerun the command to keep waiting")
+        sink.report_interrupt("stopped waiting", "the cluster is not affected; rerun the command to keep waiting")
         raise
     sink.value({"conditions": findings}, "\n".join(f"condition met: {text}" for text in findings))

@@ -12,9 +12,9 @@ from typing import Annotated, Any
 
 import typer
 
-from dwctl.files import blaming
+from dwctl.files import convert_file_errors
 from dwctl.invocation import Form
-from dwctl.jobs import ForcibleJobFlags, follow_job, given, job_arguments, run_job, start_job
+from dwctl.jobs import ForcibleJobFlags, drop_empty, follow_job, job_arguments, run_job, start_job
 from dwctl.output import Output, confirm, print_exact
 from dwctl.plans import PLAN_SECONDS, plan_lines
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
@@ -108,7 +108,7 @@ def run(
     context: ContextOption = None,
 ) -> None:
     """Run a drill and print its report. Exits 1 unless it passes. Only --node and --region affect the real cluster."""
-    arguments = given(scenario=scenario, repo=repo, policy=policy, at=at, **asdict(conditions))
+    arguments = drop_empty(scenario=scenario, repo=repo, policy=policy, at=at, **asdict(conditions))
     arguments = job_arguments(KIND, arguments, sink)
     if not flags.dry_run and (scenario == "key-loss") != (identity is not None):
         raise InvalidArgument(
@@ -121,7 +121,7 @@ def run(
             hint="run `dwctl drill report` after the drill finishes",
         )
     files = _files(out)
-    with blaming(str(identity), code="drill.file"):
+    with convert_file_errors(str(identity), code="drill.file"):
         secret = read_keys(identity, required=True) if identity else None
     with admin(context) as client:
         if flags.dry_run:
@@ -155,7 +155,7 @@ def schedule(
     yes: YesFlag = False,
 ) -> None:
     """Run a drill on a schedule. The safety checks are repeated before each run."""
-    arguments = given(scenario=scenario, repo=repo, policy=policy, **asdict(conditions))
+    arguments = drop_empty(scenario=scenario, repo=repo, policy=policy, **asdict(conditions))
     arguments = job_arguments(KIND, arguments, sink)
     request = client.drills_pb.ScheduleDrillRequest(scenario=scenario, zone=zone, arguments=arguments)
     if cron != "off":
@@ -189,7 +189,7 @@ def check(
 
     if not re.fullmatch("[0-9a-fA-F]{64}", signer):
         raise InvalidArgument("drill.signer", "--signer must be 64 hexadecimal digits", hint="see `dwctl drill list`")
-    with blaming(file, code="drill.file"):
+    with convert_file_errors(file, code="drill.file"):
         content = read_bytes(file)
     if not is_signed(bytes.fromhex(signer), *signature_of(content)):
         message = f"{file} was altered or signed with a different key"

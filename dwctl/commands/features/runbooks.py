@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.files import blaming
+from dwctl.files import convert_file_errors
 from dwctl.jobs import WaitFlag
 from dwctl.output import Output, confirm, print_line
 from dwctl.runbooks import page
@@ -149,7 +149,9 @@ def try_out(
             request = _build_run_request(client, runbook, parameters, secret, scripts=allow_scripts)
             request.runbook.name, request.runbook.source = "", source
             job = client.change(client.runbooks.StartRunbook, request).job
-        Follower(job, scratch.context, sink, scripts=allow_scripts, attend=partial(scratch.attend, job)).follow()
+        Follower(
+            job, scratch.context, sink, scripts=allow_scripts, attend=partial(scratch.respond_to_step, job)
+        ).follow()
 
 
 @app.command(epilog='Example: dwctl runbook approve j142 --comment "change 4711"')
@@ -251,9 +253,9 @@ def _summarize_dry_run(rehearsal: pb.RunbookRun) -> str:
 def _lint_or_raise(runbook: str, context: str | None, sink: Output, *, here: bool = False) -> pb.RunbookInfo:
     if here:
         import dwd.node.features  # noqa: F401 - it registers what the features declare
-        from dwd.features.runbooks.api.lint import linted
+        from dwd.features.runbooks.api.lint import lint_runbook
 
-        info = linted(_resolve_runbook(runbook))
+        info = lint_runbook(_resolve_runbook(runbook))
     else:
         with admin(context) as client:
             info = client.ask(client.runbooks.LintRunbook, _resolve_runbook(runbook))
@@ -290,13 +292,13 @@ def _is_stored(runbook: str) -> bool:
 def _resolve_runbook(runbook: str) -> pb.RunbookChoice:
     from dwd.pb.admin.v1.runbooks_pb2 import RunbookChoice
 
-    with blaming(runbook, code="runbook.file"):
+    with convert_file_errors(runbook, code="runbook.file"):
         return RunbookChoice(source=read_text(runbook)) if _is_file(runbook) else RunbookChoice(name=runbook)
 
 
 def _read_secret(name: str, file: str) -> str:
     """Reads a secret parameter from a file. Errors omit the file name, which may be a secret typed by mistake."""
-    with blaming(f"the file of {name}", code="runbook.file"):
+    with convert_file_errors(f"the file of {name}", code="runbook.file"):
         return read_secret(file, whole=True)
 
 

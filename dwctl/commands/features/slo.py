@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.files import blaming
+from dwctl.files import convert_file_errors
 from dwctl.output import Output, print_exact
 from dwctl.session import Client, as_document
 from dwctl.tables import Column, Table, table, when
@@ -89,7 +89,7 @@ def apply(
 
     A custom objective overrides a tier objective of the same name.
     """
-    with blaming(file, code="slo.file"):
+    with convert_file_errors(file, code="slo.file"):
         source = read_text(file)
     request = client.slos_pb.ApplyObjectivesRequest(openslo=source, dry_run=dry_run)
     reply = (client.ask if dry_run else client.change)(client.slos.ApplyObjectives, request)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.jobs import ForcibleJobFlags, concluded, follow_job, run_job
+from dwctl.jobs import ForcibleJobFlags, follow_job, print_job_result, run_job
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, table
@@ -53,7 +53,7 @@ def list_(
             "-" if job.over else step_of(job),
             counts_of(job) or "-",
             job.runner_name or "-",
-            format_duration(ago(job, job.created_unix_ms)),
+            format_duration(seconds_ago(job, job.created_unix_ms)),
             job.blocker or job.error or "-",
         )
         for job in reply.jobs
@@ -89,16 +89,16 @@ def start(
 def show(client: Client, sink: Output, job: JobArgument) -> None:
     """Show a job's plan, progress, blockers and result."""
     info = client.ask(client.jobs.GetJob, client.jobs_pb.GetJobRequest(job=job))
-    sink.value(as_document(info), "\n".join(lines(info)))
+    sink.value(as_document(info), "\n".join(format_job_details(info)))
 
 
-def lines(job: jobs_pb2.JobInfo) -> list[str]:
+def format_job_details(job: jobs_pb2.JobInfo) -> list[str]:
     """Formats a job's details for display."""
     lines = [f"{job.job}  {job.kind}  {arguments_of(job)}".rstrip()]
     lines += [f"  {line}" for line in job.lines]
     lines += [f"  warning: {line}" for line in job.warnings]
     lines.append(f"state     {job.state}")
-    lines.append("steps     " + ", ".join(mark(job, index) for index in range(len(job.steps))))
+    lines.append("steps     " + ", ".join(format_step_title(job, index) for index in range(len(job.steps))))
     facts = (
         ("progress", counts_of(job)),
         ("waits for", job.blocker),
@@ -107,13 +107,13 @@ def lines(job: jobs_pb2.JobInfo) -> list[str]:
         ("node", job.runner_name),
         ("attempts", str(job.attempts)),
         ("requester", job.asked_by),
-        ("created", f"{format_duration(ago(job, job.created_unix_ms))} ago"),
-        ("changed", f"{format_duration(ago(job, job.updated_unix_ms))} ago"),
+        ("created", f"{format_duration(seconds_ago(job, job.created_unix_ms))} ago"),
+        ("changed", f"{format_duration(seconds_ago(job, job.updated_unix_ms))} ago"),
     )
     return lines + [f"{name:<9} {value}" for name, value in facts if value]
 
 
-def mark(job: jobs_pb2.JobInfo, at: int) -> str:
+def format_step_title(job: jobs_pb2.JobInfo, at: int) -> str:
     """Returns a step's title, marked as done or current where that applies."""
     if job.state == "done" or at < job.step:
         return f"{step_title(job.steps[at])} (done)"
@@ -125,7 +125,7 @@ def watch(sink: Output, job: JobArgument, context: ContextOption = None) -> None
     """Follow a job until it finishes. Exits with the same code as the command that started it would."""
     with admin(context) as client:
         ended = follow_job(client, sink, job)
-    concluded(ended, sink)
+    print_job_result(ended, sink)
 
 
 @app.command(epilog="Example: dwctl job cancel j142 --yes")
@@ -158,6 +158,6 @@ def arguments_of(job: jobs_pb2.JobInfo) -> str:
     return " ".join(f"{name}={value}" for name, value in sorted(job.arguments.items()))
 
 
-def ago(job: jobs_pb2.JobInfo, unix_ms: int) -> float:
+def seconds_ago(job: jobs_pb2.JobInfo, unix_ms: int) -> float:
     """Returns the seconds since `unix_ms`, by the responding node's clock."""
     return max(0.0, (job.now_unix_ms - unix_ms) / 1000)

@@ -12,7 +12,7 @@ from dwctl.session import Client, ContextOption, admin, cluster_status
 from dwctl.tables import Column, Table, table, when
 from dwctl.trust import is_certificate_of
 from dwd.base.errors import InvalidArgument, SafetyRefused
-from dwd.base.units import natural, time_left
+from dwd.base.units import natural_sort_key, time_left
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2
@@ -83,7 +83,7 @@ def show(client: Client, sink: Output) -> None:
 
 def _build_certificate_table(status: admin_pb2.ClusterStatusReply) -> Table:
     columns = ("node", "certificate of", "left", Column(name="trusts", rank=1), Column(name="why not renewed", rank=2))
-    nodes = sorted(status.nodes, key=lambda node: natural(node.name))
+    nodes = sorted(status.nodes, key=lambda node: natural_sort_key(node.name))
     rows = [_format_node_row(node.name, node.certificate, status.now_unix_ms) for node in nodes]
     return table("certificates", columns, rows)
 

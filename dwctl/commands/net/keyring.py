@@ -7,8 +7,8 @@ from typing import Annotated
 import typer
 
 from dwctl.cmdline.values import CompressionOption, compression_name, parse_compression
-from dwctl.commands.objects.oidc import read_public
-from dwctl.files import blaming
+from dwctl.commands.objects.oidc import read_public_keys
+from dwctl.files import convert_file_errors
 from dwctl.jobs import WaitFirstJobFlags, run_job
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
@@ -84,11 +84,11 @@ def vault(
 ) -> None:
     """Keep a named key in Vault: create it there, move it there, or update its credentials."""
     request = client.keys_pb.PutVaultKeyRequest(
-        name=name, endpoint=address, key=key, role_id=role_id, namespace=namespace, authority=read_public(ca_file)
+        name=name, endpoint=address, key=key, role_id=role_id, namespace=namespace, authority=read_public_keys(ca_file)
     )
     request.auth_mount = auth_mount
     request.cache_seconds = min(max(1, int(parse_duration(cache))), 2**31)
-    with blaming(secret_file):
+    with convert_file_errors(secret_file):
         request.secret = read_secret(secret_file)
     existing_keys = client.ask(client.keys.KeyringStatus, client.keys_pb.KeyringStatusRequest()).named_keys
     action = next(

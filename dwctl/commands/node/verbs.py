@@ -12,8 +12,8 @@ from dwctl.jobs import ForceLastJobFlags, JobFlags, run_job
 from dwctl.output import Output
 from dwctl.session import Client, as_document, cluster_status
 from dwctl.tables import Column, table, when
-from dwd.base.short_ids import chosen_id
-from dwd.base.units import format_bytes, format_duration, natural
+from dwd.base.short_ids import resolve_id_prefix
+from dwd.base.units import format_bytes, format_duration, natural_sort_key
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2, diagnosis_pb2
@@ -54,7 +54,7 @@ def list_(client: Client, sink: Output) -> None:
             format_duration(n.uptime_seconds) if n.uptime_seconds else "-",
             n.version or "-",
         )
-        for n in sorted(nodes, key=lambda n: natural(n.name))
+        for n in sorted(nodes, key=lambda n: natural_sort_key(n.name))
     )
     sink.table(table("nodes", columns, rows), {"nodes": [as_document(n) for n in nodes]})
 
@@ -65,7 +65,7 @@ def show(client: Client, sink: Output, node: NodeArgument) -> None:
     status = cluster_status(client)
     names = {info.id: info.name for info in status.nodes}
     wanted = {name: node_id for node_id, name in names.items()}.get(node)
-    wanted = wanted or chosen_id(node, names, what="node", see="dwctl node list")
+    wanted = wanted or resolve_id_prefix(node, names, what="node", see="dwctl node list")
     (shown,) = (info for info in status.nodes if info.id == wanted)
     devices = [device for device in status.devices if device.node == wanted]
     groups = [group for group in status.groups if any(member.node == wanted for member in group.members)]

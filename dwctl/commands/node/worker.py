@@ -10,8 +10,8 @@ from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
 from dwctl.tables import Column, table
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.base.short_ids import chosen_id
-from dwd.base.units import counted, format_bytes, natural
+from dwd.base.short_ids import resolve_id_prefix
+from dwd.base.units import counted, format_bytes, natural_sort_key
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -30,7 +30,7 @@ def list_(
     if node is not None:
         by_name = {name: node_id for node_id, name in names.items()}
         try:
-            chosen = by_name.get(node) or chosen_id(node, names, what="node", see="dwctl node list")
+            chosen = by_name.get(node) or resolve_id_prefix(node, names, what="node", see="dwctl node list")
         except NotFound as error:
             raise NotFound("dwctl.no_such_node", error.message, hint=error.hint) from None
         workers = [w for w in workers if w.node == chosen]
@@ -47,7 +47,7 @@ def list_(
             (names.get(w.node, w.node), w.name, w.state, str(w.runs), f"{w.pace:g}", w.last_error or "-")
             for w in workers
         ),
-        key=lambda row: (natural(row[0]), row[1]),
+        key=lambda row: (natural_sort_key(row[0]), row[1]),
     )
     sink.table(table("workers", columns, rows), {"workers": [as_document(w) for w in workers]})
 
@@ -57,7 +57,7 @@ def gateways(client: Client, sink: Output) -> None:
     """List each node's S3 gateway worker processes."""
     names = {n.id: n.name for n in client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest()).nodes}
     workers = list(client.ask(client.stub.ListWorkers, client.pb.ListWorkersRequest()).gateway_workers)
-    workers.sort(key=lambda w: (natural(names.get(w.node, w.node)), w.number))
+    workers.sort(key=lambda w: (natural_sort_key(names.get(w.node, w.node)), w.number))
     columns = (
         "node",
         Column(name="worker", is_number=True),

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from dwctl.commands.objects.policy import indented, warn_of_absent_keys
+from dwctl.commands.objects.policy import indent_json, warn_of_absent_keys
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
 from dwd.base.errors import InvalidArgument
@@ -60,7 +60,7 @@ def show(client: Client, sink: Output, bucket: Annotated[str, typer.Argument(hel
         *(f"  granted    {grant.permission} to {grant.grantee}" for grant in access.granted),
     ]
     if access.policy:
-        lines += ["policy:", indented(access.policy)]
+        lines += ["policy:", indent_json(access.policy)]
     sink.value(as_document(access), "\n".join(lines))
 
 

@@ -11,9 +11,9 @@ from dwctl.commands.blocks.profile import CriticalityOption, TierOption, explana
 from dwctl.commands.cluster import bucket_survive
 from dwctl.commands.cluster.settings.changes import node_lines
 from dwctl.commands.objects import bucket_rules, transfer
-from dwctl.jobs import PaceOption, WaitFirstJobFlags, given, run_job
+from dwctl.jobs import PaceOption, WaitFirstJobFlags, drop_empty, run_job
 from dwctl.output import Output, chosen_output, confirm
-from dwctl.quotas import add_quota, ask_bucket_quota, quota_words
+from dwctl.quotas import add_quota, ask_bucket_quota, format_quota_usage
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table, when
 from dwctl.views.redundancy import ask_redundancy, redundancy_document, redundancy_lines
@@ -119,7 +119,7 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
         *_describe_storage(bucket),
         *explanation_lines(explanation),
         *(redundancy_lines(redundancy) if redundancy is not None else ()),
-        *([f"goal      {goal.goal}, {bucket_survive.goal_words(goal)}"] if goal else ()),
+        *([f"goal      {goal.goal}, {bucket_survive.describe_goal(goal)}"] if goal else ()),
     ]
     holding = None if redundancy is None else redundancy_document(redundancy)
     document = {
@@ -246,7 +246,7 @@ def set_profile(
     New writes use it immediately, and a job converts existing data.
     """
     arguments = {"bucket": name, "profile": profile, "convert": "yes" if convert else "no"}
-    arguments |= given(tier=tier, criticality=criticality)
+    arguments |= drop_empty(tier=tier, criticality=criticality)
     arguments |= {} if allow_fallback is None else {"fallback": "yes" if allow_fallback else "no"}
     run_job(client, sink, "bucket.profile", arguments, flags)
 
@@ -286,7 +286,7 @@ def _describe_quota(title: str, quota: lifecycle_pb2.QuotaInfo | None) -> list[s
     if quota is None or not (quota.bytes or quota.objects):
         return []
     caveat = "; its regions are not responding, so actual usage may be higher" if quota.uncounted_buckets else ""
-    return [f"{title}: {quota_words(quota)}{caveat}"]
+    return [f"{title}: {format_quota_usage(quota)}{caveat}"]
 
 
 def _describe_storage(bucket: admin_pb2.Bucket) -> list[str]:
@@ -306,4 +306,4 @@ def _format_profile(bucket: admin_pb2.Bucket) -> str:
     return f"{bucket.profile}{resolved}"
 
 
-transfer.add_to(app)
+transfer.register_commands(app)

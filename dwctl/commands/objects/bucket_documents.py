@@ -12,7 +12,7 @@ from dwctl.session import Client
 from dwd.base.cluster_file.problems import explain_errors
 from dwd.base.cluster_file.reader import read_source
 from dwd.base.cluster_file.s3_documents import Cors, Lifecycle, format_object_lock, format_versioning
-from dwd.base.cluster_file.yaml_text import invalid_at, parse_documents
+from dwd.base.cluster_file.yaml_text import build_config_error, parse_documents
 from dwd.base.errors import Conflict, InvalidArgument
 
 _RETENTION = re.compile(r"(governance|compliance):([0-9]{1,5})([dy])")
@@ -83,7 +83,7 @@ def _read_document(kind: str, source: str) -> str:
         return text
     documents = list(parse_documents(text, name))
     if len(documents) != 1:
-        raise invalid_at(name, "expected one document", f"to remove the configuration, pass --{kind} none")
+        raise build_config_error(name, "expected one document", f"to remove the configuration, pass --{kind} none")
     value, lines = documents[0]
     if kind == "policy":
         return json.dumps(value)
@@ -93,8 +93,10 @@ def _read_document(kind: str, source: str) -> str:
     except ValidationError as error:
         problem = max(explain_errors(error, model.model_json_schema()), key=lambda problem: problem.path in lines)
         line = lines.get(problem.path) or lines.get(problem.path[:-1], 1)
-        raise invalid_at(f"{name}:{line}", f"{'.'.join(problem.path)}: {problem.message}", problem.hint) from None
+        raise build_config_error(
+            f"{name}:{line}", f"{'.'.join(problem.path)}: {problem.message}", problem.hint
+        ) from None
     if isinstance(rules, Lifecycle) and rules.TransitionDefaultMinimumObjectSize:
         message = "this command cannot set TransitionDefaultMinimumObjectSize"
-        raise invalid_at(name, message, "remove the key, or use `dwctl apply`")
+        raise build_config_error(name, message, "remove the key, or use `dwctl apply`")
     return rules.to_xml()

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.files import blaming
+from dwctl.files import convert_file_errors
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
 from dwctl.tables import table
@@ -128,14 +128,14 @@ def judge(
 
 
 def _read_schema(file: Path) -> str:
-    with blaming(file):
+    with convert_file_errors(file):
         return (
             read_text(file if file.is_fifo() or file.is_char_device() else _require_regular_file(file)) or "\n"
         )  # the node rejects a blank schema, but would read an empty string as "no change"
 
 
 def _head(file: Path) -> bytes:
-    with blaming(file), _require_regular_file(file).open("rb") as stream:
+    with convert_file_errors(file), _require_regular_file(file).open("rb") as stream:
         return stream.read(HEAD_BYTES_MAX)
 
 

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.commands.objects.policy import indented, read_policy
+from dwctl.commands.objects.policy import indent_json, read_policy
 from dwctl.credentials import now_unix_ms
-from dwctl.files import blaming
+from dwctl.files import convert_file_errors
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table, when
@@ -46,7 +46,7 @@ def create(
         )
     request = client.pb.CreateAccessKeyRequest(user=user, id=given_id)
     if secret_file is not None:
-        with blaming(secret_file):
+        with convert_file_errors(secret_file):
             request.secret = read_secret(secret_file, key_id=given_id)
     if expires is not None:
         request.expires_unix_ms = parse_time(expires, now_unix_ms(), ahead=True)
@@ -87,7 +87,7 @@ def show(client: Client, sink: Output, key: IdArgument) -> None:
         f"  created    {when(info.created_unix_ms)}",
         f"  expires    {_format_time(info.expires_unix_ms)}",
         f"  last used  {_format_time(info.last_used_unix_ms)}",
-        *(["policy:", indented(info.policy)] if info.policy else []),
+        *(["policy:", indent_json(info.policy)] if info.policy else []),
     ]
     sink.value(as_document(info), "\n".join(lines))
 

@@ -88,7 +88,7 @@ def minio(
     export, chosen = read_iam(iam), _select_buckets(read_buckets(buckets), options.bucket)
     source = find_source(client, remote, options.moved_from or ())
     plan, transfers = Plan(client), Transfers(client, sink, source, rate=options.rate, force=options.force)
-    at_source = transfers.at_source()
+    at_source = transfers.list_source_buckets()
     IdentityPlanner(plan, export, options.root, options.keep_user or ()).plan()
     planner = BucketPlanner(plan, source)
     finished = set(filter(planner.is_finished, at_source | chosen.keys()))
@@ -96,7 +96,7 @@ def minio(
     for name in (due := sorted((chosen.keys() & at_source) - earlier)):
         planner.plan(name, chosen[name])
     transfers.results |= dict.fromkeys(sorted(earlier), "finished earlier, and not compared again")
-    gone = transfers.mirrored() - chosen.keys() - at_source - finished
+    gone = transfers.list_mirrored_buckets() - chosen.keys() - at_source - finished
     plan.notes += [f"bucket {name} is finished, and is left alone unless you pass --again" for name in sorted(earlier)]
     plan.notes += [f"bucket {name} is no longer in MinIO; any copy of it stays here" for name in sorted(gone)]
     if unlisted := sorted(chosen.keys() - at_source - earlier):
@@ -152,7 +152,7 @@ def _copy(transfers: Transfers, buckets: list[str]) -> str:
 
 
 def _finish(plan: Plan, transfers: Transfers, buckets: list[str], at_source: set[str], finished: set[str]) -> str:
-    for bucket in transfers.finish(buckets, transfers.mirrored() - at_source, finished):
+    for bucket in transfers.finish(buckets, transfers.list_mirrored_buckets() - at_source, finished):
         for step in (step for name, step in plan.final_steps if name == bucket):
             step()
     _require_complete(transfers)

@@ -17,7 +17,7 @@ from dwctl.output import Output, confirm, print_bytes
 from dwctl.session import Client, ContextOption, admin, as_document
 from dwctl.tables import Column, table, when
 from dwd.base.errors import Corrupt, InvalidArgument, NotFound
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.limits import CHUNK_BYTES
 from dwd.base.units import counted, format_bytes
 
@@ -48,7 +48,7 @@ def put(
         )
     size = None if file == "-" else Path(file).stat().st_size
     with admin(context) as client, sink.progress() as progress:
-        task = progress.add_task(f"put {visible(key)}", total=size)
+        task = progress.add_task(f"put {escape_invisible(key)}", total=size)
 
         def parts() -> Iterator[admin_pb2.PutObjectRequest]:
             head = client.pb.PutObjectRequest.Head(
@@ -63,7 +63,7 @@ def put(
         stored = client.change(client.stub.PutObject, parts(), seconds=None)
     sink.value(
         as_document(stored),
-        f"stored {stored.bucket}/{visible(stored.key)}: {format_bytes(stored.size)}, etag {stored.etag}",
+        f"stored {stored.bucket}/{escape_invisible(stored.key)}: {format_bytes(stored.size)}, etag {stored.etag}",
     )
 
 
@@ -90,7 +90,7 @@ def download(parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, f
     partial = target.parent / f".{target.name}.{os.getpid()}.part"
     try:
         with partial.open("wb") as stream, sink.progress() as progress:
-            task = progress.add_task(f"get {visible(key)}", total=None)
+            task = progress.add_task(f"get {escape_invisible(key)}", total=None)
             for chunk in _receive_chunks(parts, bucket, key, lambda size: progress.update(task, total=size)):
                 stream.write(chunk)
                 progress.advance(task, len(chunk))
@@ -120,7 +120,7 @@ def _receive_chunks(
     if expected is None or received != expected.size or (single_part and digest.hexdigest() != expected.etag):
         raise Corrupt(
             "dwctl.transfer_damaged",
-            f"the download of {bucket}/{visible(key)} is incomplete or corrupt",
+            f"the download of {bucket}/{escape_invisible(key)} is incomplete or corrupt",
             hint="retry; if it fails again, run `dwctl cluster status`",
         )
 
@@ -200,7 +200,7 @@ def locate(
     if location.inline:
         sink.value(
             as_document(location),
-            f"{bucket}/{visible(key)} has no blocks: its data is stored inline in shard {location.shard}",
+            f"{bucket}/{escape_invisible(key)} has no blocks: its data is stored inline in shard {location.shard}",
         )
         return
     columns = (
@@ -237,7 +237,7 @@ def neighbours(
     if not reply.block:
         sink.value(
             as_document(reply),
-            f"{block} is not a shared block" if block else f"{bucket}/{visible(key)} does not share a block",
+            f"{block} is not a shared block" if block else f"{bucket}/{escape_invisible(key)} does not share a block",
         )
         return
     columns = (Column(name="start", is_number=True), Column(name="stored", is_number=True), "key")
@@ -282,9 +282,9 @@ def delete(
     if flags.dry_run:
         with admin(context) as client:
             info = client.ask(client.stub.StatObject, client.pb.StatObjectRequest(bucket=bucket, key=key))
-        sink.value(as_document(info), f"would delete {bucket}/{visible(key)}: {format_bytes(info.size)}")
+        sink.value(as_document(info), f"would delete {bucket}/{escape_invisible(key)}: {format_bytes(info.size)}")
         return
-    confirm(f"Delete {bucket}/{visible(key)}?", yes=flags.yes, name=key, scripts_pass=True)
+    confirm(f"Delete {bucket}/{escape_invisible(key)}?", yes=flags.yes, name=key, scripts_pass=True)
     with admin(context) as client:
         reply = client.change(client.stub.DeleteObject, client.pb.DeleteObjectRequest(bucket=bucket, key=key))
     if not reply.existed:
@@ -293,7 +293,7 @@ def delete(
             f"object {key!r} not found in bucket {bucket!r}",
             hint=f"run `dwctl object list {bucket}` to list the keys",
         )
-    sink.value({"deleted": {"bucket": bucket, "key": key}}, f"deleted {bucket}/{visible(key)}")
+    sink.value({"deleted": {"bucket": bucket, "key": key}}, f"deleted {bucket}/{escape_invisible(key)}")
 
 
 app.command(epilog=object_copy.EXAMPLE)(object_copy.cp)

@@ -135,11 +135,13 @@ def _copy(client: Client, spec: CopySpec, parallel: int, sink: Output) -> None:
             set_total = None if progress.disable else lambda total: progress.update(task, total=total)
             run(direction, nodes, tally, parallel=parallel, counted=set_total)
     except KeyboardInterrupt:
-        sink.interrupted("the copy was interrupted, and files already copied are kept", "rerun the command to resume")
+        sink.report_interrupt(
+            "the copy was interrupted, and files already copied are kept", "rerun the command to resume"
+        )
         raise
     _print_summary(tally, spec, time.monotonic() - began, sink)
     if tally.failed:
-        raise tally.incomplete()
+        raise tally.incomplete_error()
 
 
 def _prepare_upload(spec: CopySpec, nodes: Nodes, tally: CopyProgress) -> Direction:

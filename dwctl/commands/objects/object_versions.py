@@ -9,7 +9,7 @@ import typer
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table, when
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.quantities import parse_duration
 from dwd.base.units import format_bytes
@@ -55,10 +55,14 @@ def restore(
     yes: YesFlag = False,
 ) -> None:
     """Restore an earlier version by copying it as the latest version. This also restores a deleted object."""
-    confirm(f"{NOT_COPIED} Restore version {version} of {bucket}/{visible(key)} as the latest version?", yes=yes)
+    confirm(
+        f"{NOT_COPIED} Restore version {version} of {bucket}/{escape_invisible(key)} as the latest version?", yes=yes
+    )
     request = client.browsing_pb.RestoreObjectVersionRequest(bucket=bucket, key=key, version=version)
     restored = client.change(client.browsing.RestoreObjectVersion, request, seconds=RESTORE_SECONDS)
-    sink.value(as_document(restored), f"restored {bucket}/{visible(key)} as version {restored.version or 'null'}")
+    sink.value(
+        as_document(restored), f"restored {bucket}/{escape_invisible(key)} as version {restored.version or 'null'}"
+    )
     if yes:
         sink.note(NOT_COPIED)
 

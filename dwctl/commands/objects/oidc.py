@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from dwctl.files import blaming
+from dwctl.files import convert_file_errors
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import table
@@ -31,7 +31,11 @@ def set_(
 ) -> None:
     """Add a provider, or replace its settings. The cluster checks that it can get the provider's keys."""
     request = client.iam_pb.OidcProvider(
-        name=name, issuer=issuer, audiences=audience, authority=read_public(ca_file), key_set=read_public(jwks_file)
+        name=name,
+        issuer=issuer,
+        audiences=audience,
+        authority=read_public_keys(ca_file),
+        key_set=read_public_keys(jwks_file),
     )
     provider = client.change(client.iam.PutOidcProvider, request)
     sink.value(
@@ -59,7 +63,7 @@ def sign_on(
         raise InvalidArgument("dwctl.usage", "either --client-id with --role, or --off is required", hint="see --help")
     request = client.iam_pb.SignOn(name=name, client_id=client_id, rules=role, scopes=scope)
     if secret_file is not None:
-        with blaming(secret_file):
+        with convert_file_errors(secret_file):
             request.client_secret = read_secret(secret_file)
     reply = client.change(client.iam.SetSignOn, request)
     enabled = f"operators can sign in through {name}\nregister this redirect URI: CONSOLE/ui/sign-in/oidc/{name}"
@@ -85,9 +89,9 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     sink.value({"deleted": name}, f"deleted provider {name}")
 
 
-def read_public(file: str | None) -> str:
+def read_public_keys(file: str | None) -> str:
     """Returns the certificates or public keys in a file, or an empty string if `file` is None."""
     if file is None:
         return ""
-    with blaming(file):
+    with convert_file_errors(file):
         return read_keys(file, required=True).decode()

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.files import blaming
+from dwctl.files import convert_file_errors
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import table
@@ -54,7 +54,8 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
     """Show a policy's document, and whom it is attached to."""
     policy = client.ask(client.iam.GetIamPolicy, client.iam_pb.IamName(name=name))
     sink.value(
-        as_document(policy), f"policy {name}, attached to {_describe_attachments(policy)}\n{indented(policy.document)}"
+        as_document(policy),
+        f"policy {name}, attached to {_describe_attachments(policy)}\n{indent_json(policy.document)}",
     )
 
 
@@ -98,7 +99,7 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
 
 def read_policy(file: str) -> str:
     """Reads a policy file. An empty file becomes a space, so the node rejects it instead of assuming no policy."""
-    with blaming(file):
+    with convert_file_errors(file):
         return read_text(file) or " "
 
 
@@ -107,7 +108,7 @@ def warn_of_absent_keys(sink: Output, keys: Sequence[str]) -> None:
         sink.note(f"warning: no request to dwd has {', '.join(keys)}, so such a condition always gives the same result")
 
 
-def indented(document: str) -> str:
+def indent_json(document: str) -> str:
     return json.dumps(json.loads(document), indent=2, ensure_ascii=False)
 
 

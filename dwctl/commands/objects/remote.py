@@ -81,7 +81,7 @@ def add(
     remote = client.change(client.remotes.SetRemote, request)
     sink.value(
         as_document(remote),
-        f"remote {remote.name}: {remote.endpoint or 'AWS'}, region {remote.region}, keys {keys_of(remote)}\n"
+        f"remote {remote.name}: {remote.endpoint or 'AWS'}, region {remote.region}, keys {describe_remote_keys(remote)}\n"
         f"next: dwctl bucket import s3://BUCKET BUCKET --remote {remote.name} --dry-run",
     )
 
@@ -100,7 +100,15 @@ def list_(client: Client, sink: Output) -> None:
         Column(name="by", rank=2),
     )
     rows = (
-        (r.name, r.endpoint or "AWS", r.region, keys_of(r), supports_of(r), when(r.changed_unix_ms), r.changed_by)
+        (
+            r.name,
+            r.endpoint or "AWS",
+            r.region,
+            describe_remote_keys(r),
+            describe_remote_features(r),
+            when(r.changed_unix_ms),
+            r.changed_by,
+        )
         for r in remotes
     )
     sink.table(table("remotes", columns, rows), {"remotes": [as_document(r) for r in remotes]})
@@ -122,12 +130,12 @@ def read_authority(path: Path | None) -> bytes:
         raise NotFound("remote.authority_file", f"cannot read {path}: {error.strerror}") from error
 
 
-def supports_of(remote: remotes_pb2.RemoteInfo) -> str:
+def describe_remote_features(remote: remotes_pb2.RemoteInfo) -> str:
     """Describes the features that probing found on the remote."""
     return (", ".join(remote.supports) or "basic S3 only") if remote.probed else "not probed yet"
 
 
-def keys_of(remote: remotes_pb2.RemoteInfo) -> str:
+def describe_remote_keys(remote: remotes_pb2.RemoteInfo) -> str:
     """Describes where the remote's credentials come from."""
     if remote.source == "profile":
         return f"from each node's profile {remote.profile}"

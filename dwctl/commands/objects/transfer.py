@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.jobs import DryRunFlag, JobOptions, WaitFirstJobFlags, given, run_job
+from dwctl.jobs import DryRunFlag, JobOptions, WaitFirstJobFlags, drop_empty, run_job
 from dwctl.output import Output
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table, when
@@ -49,7 +49,7 @@ def import_(
     arguments = {"remote": remote, "there": remote_bucket, "prefix": prefix, "here": bucket, "rate": rate}
     arguments |= {"replace": "all"} if replace_all else {}
     arguments |= {"versions": "yes" if versions else "", "delete": "yes" if delete else ""}
-    run_job(client, sink, "bucket.import", given(**arguments), flags)
+    run_job(client, sink, "bucket.import", drop_empty(**arguments), flags)
 
 
 def mirror(
@@ -85,7 +85,7 @@ def mirror(
     arguments |= {"rate": rate, "every": str(parse_duration(every))}
     arguments |= {"outward": "yes" if outward else "", "delete": "yes" if delete else ""}
     arguments |= {"versions": "yes" if versions else ""}
-    run_job(client, sink, "bucket.mirror", given(**arguments), JobOptions(dry_run=dry_run, yes=yes, wait=False))
+    run_job(client, sink, "bucket.mirror", drop_empty(**arguments), JobOptions(dry_run=dry_run, yes=yes, wait=False))
 
 
 def mirrors(client: Client, sink: Output) -> None:
@@ -133,7 +133,7 @@ def lag_of(mirror: remotes_pb2.MirrorInfo) -> str:
     return format_duration(mirror.lag_seconds) if mirror.HasField("lag_seconds") else "not synced yet"
 
 
-def add_to(app: typer.Typer) -> None:
+def register_commands(app: typer.Typer) -> None:
     """Registers these commands under `dwctl bucket`."""
     app.command("import", epilog="Example: dwctl bucket import s3://photos photos --remote minio --dry-run")(import_)
     app.command(epilog="Example: dwctl bucket mirror s3://photos photos --remote minio --every 10m")(mirror)

@@ -164,7 +164,7 @@ def _follow_change(client: Client, change: consensus_pb2.ChangeMembersReply, sin
     try:
         _wait_for_members(client, change, sink)
     except KeyboardInterrupt:
-        sink.interrupted("the membership change continues in the background", see)
+        sink.report_interrupt("the membership change continues in the background", see)
         raise
     except (Unavailable, DeadlineExceeded) as error:
         raise OutcomeUnknown(

@@ -19,7 +19,7 @@ def show_status(sink: Output, context: str | None, wanted: list[int], *, watch: 
     """Prints the status of the Raft groups, and keeps refreshing it if `watch` is set. Raises DwError."""
 
     def render_page(status: consensus_pb2.RaftStatusReply, height: int | None) -> RenderableType:
-        return raft_page.for_people(status, width=sink.console().width, height=height, whole=bool(wanted))
+        return raft_page.render_raft_page(status, width=sink.console().width, height=height, whole=bool(wanted))
 
     if watch:
         answers = follow(lambda: admin(context), lambda client: ask_status(client, wanted))

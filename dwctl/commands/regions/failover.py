@@ -9,7 +9,7 @@ import typer
 from dwctl.commands.cluster import failover_local
 from dwctl.commands.cluster.failover_local import ReasonOption
 from dwctl.commands.regions.region_health import health
-from dwctl.jobs import ForcibleJobFlags, given, run_job
+from dwctl.jobs import ForcibleJobFlags, drop_empty, run_job
 from dwctl.output import Output
 from dwctl.session import Client, RegionArgument, as_document
 from dwctl.tables import Column, table, when
@@ -27,7 +27,7 @@ ToOption = Annotated[
 AFTER_SECONDS_MAX = 86_400
 
 
-def add_to(regions: typer.Typer) -> None:
+def register_commands(regions: typer.Typer) -> None:
     """Registers the commands that belong to `dwctl region`."""
     regions.command(epilog="Example: dwctl region health --watch")(health)
     regions.command(epilog="Example: dwctl region drain us --to eu")(drain)
@@ -51,7 +51,7 @@ def region(
 
     The region blocks writes until the target has caught up, then reopens as a secondary.
     """
-    kind, arguments = "region.fence" if unplanned else "region.failover", given(region=name, to=to, reason=reason)
+    kind, arguments = "region.fence" if unplanned else "region.failover", drop_empty(region=name, to=to, reason=reason)
     run_job(client, sink, kind, arguments, flags)
 
 
@@ -63,7 +63,7 @@ def back(
 
     The region that serves them now blocks writes until the original has caught up.
     """
-    arguments = given(region=name, reason=reason)
+    arguments = drop_empty(region=name, reason=reason)
     run_job(client, sink, "region.failback", arguments, flags)
 
 
@@ -140,7 +140,7 @@ def drain(
     reason: ReasonOption = "",
 ) -> None:
     """Stop writes to a region and replicate its pending changes. It keeps serving reads."""
-    arguments = given(region=name, to=to, reason=reason)
+    arguments = drop_empty(region=name, to=to, reason=reason)
     run_job(client, sink, "region.drain", arguments, flags)
 
 
@@ -164,7 +164,7 @@ def undrain(
 
 def remove(client: Client, sink: Output, flags: ForcibleJobFlags, name: RegionArgument) -> None:
     """Permanently remove a drained region from the federation. A lost region requires --force."""
-    arguments = given(region=name)
+    arguments = drop_empty(region=name)
     run_job(client, sink, "region.remove", arguments, flags, destroys=name)
 
 

@@ -16,7 +16,7 @@ from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table, when
 from dwd.base.conflict_keys import original_key
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
-from dwd.base.escaping import shell_word, visible
+from dwd.base.escaping import escape_invisible, quote_for_shell
 from dwd.base.replication import Strategy
 from dwd.base.units import format_bytes
 
@@ -112,8 +112,8 @@ def show(client: Client, sink: Output, bucket: BucketArgument, key: KeyArgument,
         lines += [f"{sign} {name}: {side.metadata[name]}" for sign, _, side in sides if name in side.metadata]
     compared = difflib.ndiff(_format_preview(conflict.current), _format_preview(conflict.loser))
     lines += ["", "first bytes:", *(line for line in compared if not line.startswith("?"))]
-    sink.value(as_document(conflict), "\n".join(map(visible, lines)))
-    selector = f"{bucket} {shell_word(key)} --id {conflict.id} --seen {conflict.seen}"
+    sink.value(as_document(conflict), "\n".join(map(escape_invisible, lines)))
+    selector = f"{bucket} {quote_for_shell(key)} --id {conflict.id} --seen {conflict.seen}"
     sink.note(
         f"next: dwctl geo conflict resolve {selector} --keep SIDE, where SIDE is `current`, `loser`, `both` or `merged`"
     )

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.commands.regions import failover
-from dwctl.jobs import DryRunFlag, JobFlags, WaitFlag, concluded, follow_job, run_job
+from dwctl.jobs import DryRunFlag, JobFlags, WaitFlag, follow_job, print_job_result, run_job
 from dwctl.output import Output, confirm
 from dwctl.plans import PLAN_SECONDS
 from dwctl.remote_keys import read_option_secret
@@ -106,7 +106,7 @@ def join(
         if region.job and wait:
             ended = follow_job(client, sink, region.job)
             if ended.state != "done":
-                concluded(ended, sink)
+                print_job_result(ended, sink)
             region.seeding = False
     advice = f"\nnext: dwctl job watch {region.job}" if region.seeding else ""
     sink.value(as_document(region), f"{_summarize_region(region)}{advice}")
@@ -331,4 +331,4 @@ def _describe_reachability(region: regions_pb2.RegionInfo) -> str:
     return "this region" if region.own else region.trouble or "-"
 
 
-failover.add_to(app)
+failover.register_commands(app)

@@ -12,15 +12,17 @@ _BUCKET = re.compile(r"[a-z0-9._-]*")
 _CALLERS = ("user", "operator", "token", "node")
 
 
-def bucket_filter(text: str) -> str:
+def parse_bucket_filter(text: str) -> str:
     """Parses a bucket filter such as "photos" or "s3://photos/". The bucket need not exist. Raises InvalidArgument."""
     name = re.sub(r"^(s3|dwd)://|/$", "", text.strip().lower())
     if not _BUCKET.fullmatch(name) or (text and not name):
-        raise no_match(f"{text[:64]!r} is not a valid bucket name", "specify one bucket, without a prefix or a pattern")
+        raise make_filter_error(
+            f"{text[:64]!r} is not a valid bucket name", "specify one bucket, without a prefix or a pattern"
+        )
     return name
 
 
-def caller_filter(text: str) -> str:
+def parse_caller_filter(text: str) -> str:
     """Parses a caller filter such as "user/ann". Raises InvalidArgument.
 
     A bare name is refused, because a user and an operator may share it.
@@ -28,17 +30,17 @@ def caller_filter(text: str) -> str:
     kind, _, name = text.strip().partition("/")
     if text and (not name or "*" in name):
         name = kind[:64] if "/" not in text else "NAME"
-        raise no_match(f"{text[:64]!r} is not a valid caller", f"use user/{name} or operator/{name}")
+        raise make_filter_error(f"{text[:64]!r} is not a valid caller", f"use user/{name} or operator/{name}")
     if kind.lower() not in _CALLERS and get_close_matches(kind.lower()[:64], _CALLERS, cutoff=0.75):
-        raise unknown("caller kind", kind, _CALLERS, "use a form such as user/ann or operator/ann")
+        raise make_unknown_word_error("caller kind", kind, _CALLERS, "use a form such as user/ann or operator/ann")
     return text and f"{kind.lower()}/{name}"
 
 
-def unknown(what: str, text: str, known: Iterable[str], hint: str) -> InvalidArgument:
+def make_unknown_word_error(what: str, text: str, known: Iterable[str], hint: str) -> InvalidArgument:
     """Returns the error for a word that is not in `known`. It suggests close matches, or else gives `hint`."""
     close = get_close_matches(text[:64], list(known), cutoff=0.75)
-    return no_match(f"unknown {what} {text[:64]!r}", f"did you mean {' or '.join(close)}?" if close else hint)
+    return make_filter_error(f"unknown {what} {text[:64]!r}", f"did you mean {' or '.join(close)}?" if close else hint)
 
 
-def no_match(message: str, hint: str) -> InvalidArgument:
+def make_filter_error(message: str, hint: str) -> InvalidArgument:
     return InvalidArgument("filter.cannot_match", message, hint=hint)

@@ -7,14 +7,14 @@ from collections.abc import Iterable
 from dwd.api.admin.context import AdminContext
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.validation.fields import Refusal, TextField, declare
-from dwd.base.validation.rules import form, length
-from dwd.meta.core.command_versions import too_early
+from dwd.base.validation.rules import length, pattern_rule
+from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import ChangeIam, CreateAccessKey
 from dwd.meta.core.control.iam.entities import CREATED, VERSION, YES, Attributes, Entity, IamEdit, Verb, edit_of
 from dwd.meta.core.control.iam.table import not_found
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.policy import EXTENDED_VERSION
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 _NAME = declare(
     TextField(
@@ -22,7 +22,9 @@ _NAME = declare(
         about="The name of a policy, a group, a role or an OIDC provider.",
         rules=(
             length(1, 128),
-            form("letters, digits and ._@+=-, starting with a letter or digit", r"[A-Za-z0-9][A-Za-z0-9._@+=-]*"),
+            pattern_rule(
+                "letters, digits and ._@+=-, starting with a letter or digit", r"[A-Za-z0-9][A-Za-z0-9._@+=-]*"
+            ),
         ),
         refusal=Refusal(code="iam.bad_name"),
     )
@@ -32,7 +34,7 @@ _NAME = declare(
 def require_active(context: AdminContext) -> None:
     """Raises Conflict meta.version_needed unless the cluster's active version supports IAM."""
     if context.meta.version(CONTROL_GROUP) < VERSION:
-        raise too_early("managing policies, roles and the limits of keys", VERSION)
+        raise version_needed_error("managing policies, roles and the limits of keys", VERSION)
 
 
 async def change(context: AdminContext, *edits: IamEdit, key: CreateAccessKey | None = None) -> None:
@@ -42,7 +44,7 @@ async def change(context: AdminContext, *edits: IamEdit, key: CreateAccessKey | 
     await context.meta.refresh_view(deadline=context.deadline())
 
 
-async def current(context: AdminContext, kind: Entity, name: str) -> Attributes:
+async def read_entity(context: AdminContext, kind: Entity, name: str) -> Attributes:
     """Returns an entity's attributes, including every acknowledged change. Raises NotFound iam.not_found."""
     await context.meta.refresh_view(deadline=context.deadline())
     if not (attributes := context.meta.view.iam(kind, name)):
@@ -50,7 +52,7 @@ async def current(context: AdminContext, kind: Entity, name: str) -> Attributes:
     return attributes
 
 
-def creation(context: AdminContext, kind: Entity, name: str, attributes: Attributes) -> IamEdit:
+def build_create_edit(context: AdminContext, kind: Entity, name: str, attributes: Attributes) -> IamEdit:
     """Returns the edit that creates an entity. Raises InvalidArgument iam.bad_name."""
     _NAME.check(name)
     return edit_of(kind, name, {CREATED: str(context.clock.unix_ms()), **attributes}, Verb.CREATE)
@@ -60,26 +62,28 @@ async def put(context: AdminContext, kind: Entity, name: str, attributes: Attrib
     """Creates the entity, or sets these attributes if it exists."""
     await context.meta.refresh_view(deadline=context.deadline())
     exists = context.meta.view.iam(kind, name)
-    await change(context, edit_of(kind, name, attributes) if exists else creation(context, kind, name, attributes))
+    await change(
+        context, edit_of(kind, name, attributes) if exists else build_create_edit(context, kind, name, attributes)
+    )
 
 
-def references(kind: Entity, names: Iterable[str]) -> dict[str, str]:
+def build_references(kind: Entity, names: Iterable[str]) -> dict[str, str]:
     return {kind.reference(name): YES for name in names}
 
 
-def links(kind: Entity, names: Iterable[str], attribute: str, *, present: bool) -> list[IamEdit]:
+def build_link_edits(kind: Entity, names: Iterable[str], attribute: str, *, present: bool) -> list[IamEdit]:
     """Returns the edits that set the reference `attribute` on each named entity, or clear it unless `present`."""
     return [edit_of(kind, name, {attribute: YES if present else ""}) for name in dict.fromkeys(names)]
 
 
-async def checked_policy(document: str, context: AdminContext | None = None) -> str:
+async def validate_policy(document: str, context: AdminContext | None = None) -> str:
     """Validates a policy and returns it without surrounding whitespace. Raises InvalidArgument access.malformed_policy.
 
     With a context, it raises Conflict meta.version_needed while some node may be unable to read the policy.
     """
     text = document.strip()
     blank_lines = "\n" * document.count("\n", 0, document.find(text))  # errors count the lines of the user's file
-    policy = await in_turns(read_policy((text[:1] + blank_lines + text[1:]).encode(), None))
+    policy = await run_in_steps(read_policy((text[:1] + blank_lines + text[1:]).encode(), None))
     if context is not None and policy.is_extended and context.meta.version(CONTROL_GROUP) < EXTENDED_VERSION:
-        raise too_early("a policy that names another service or s3:LocationConstraint", EXTENDED_VERSION)
+        raise version_needed_error("a policy that names another service or s3:LocationConstraint", EXTENDED_VERSION)
     return text

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from dwd.api.admin.context import AdminContext
-from dwd.api.plugins.access import denied
+from dwd.api.plugins.access import make_role_error
 from dwd.api.plugins.registry import JOBS, job_roles
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.rows import Role
@@ -18,7 +18,7 @@ def require_job(role: Role, kind: str, arguments: Collection[str] = ()) -> None:
     """
     roles = job_roles(kind)
     if role not in roles:
-        raise denied(role, f"is not allowed to manage jobs of kind {kind[:64]}", roles)
+        raise make_role_error(role, f"is not allowed to manage jobs of kind {kind[:64]}", roles)
     for argument, follow_up_kind in JOBS[kind].starts.items() if kind in JOBS else ():
         if argument in arguments:
             require_job(role, follow_up_kind)

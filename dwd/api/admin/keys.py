@@ -22,7 +22,7 @@ from dwd.net.keys.data_keys import new_named_key
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 from dwd.objects.settings import DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
 from dwd.regions.accounts.named_keys import DELIVER_SECONDS, deliver_key
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 OFF, ON, DEFAULT = "off", "on", "default"
 BUCKETS_A_TURN = 64
@@ -73,7 +73,7 @@ async def set_named_key(context: AdminContext, name: str, *, enabled: bool) -> N
     return await find_named_key(context, name)
 
 
-async def warn_of_kept_data(context: AdminContext, name: str) -> str:
+async def warn_of_locked_objects(context: AdminContext, name: str) -> str:
     """Records and returns a warning if disabling the key may make locked objects unreadable. Otherwise returns "".
 
     A request can name any key, so each bucket with object lock counts, whatever its own key is. The audit archive is
@@ -89,7 +89,7 @@ async def warn_of_kept_data(context: AdminContext, name: str) -> str:
         for page in view.bucket_pages()
         for row in page
     )
-    buckets = [bucket for bucket, is_affected in await in_turns(collect(checked, BUCKETS_A_TURN)) if is_affected]
+    buckets = [bucket for bucket, is_affected in await run_in_steps(collect(checked, BUCKETS_A_TURN)) if is_affected]
     if not buckets:
         return ""
     warning = (

@@ -27,7 +27,7 @@ from dwd.blocks.placement.core.movement import Load, Movement
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.core.profiles import Profile
 from dwd.blocks.placement.layouts import widths_in_use
-from dwd.blocks.placement.policies import choice_on, describe_conversions, predict_conversions
+from dwd.blocks.placement.policies import choose_for_layout, describe_conversions, predict_conversions
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT, DEFAULT_PROFILE
 from dwd.blocks.placement.stored import make_empty_load, read_loads
 from dwd.blocks.placement.topology import layout_devices
@@ -65,7 +65,7 @@ async def plan(context: AdminContext, what_if: WhatIf) -> Planned:
     Raises NotFound, InvalidArgument, Unavailable, Conflict or Busy.
     """
     before = _decode_current_layout(await _topology(context))
-    devices = what_if.of(layout_devices(list(context.topology.devices().values())))
+    devices = what_if.apply_to(layout_devices(list(context.topology.devices().values())))
     if not devices:
         raise NotFound(
             "layout.no_devices", "no device can accept data", hint="run `dwctl device list` to check the devices"
@@ -124,7 +124,7 @@ async def apply(context: AdminContext, digest: bytes, *, force: bool) -> Planned
             hint="run `dwctl layout plan` and review it again",
         )
     before, after = _decode_current_layout(topology), decode_layout(staged.layout)
-    known = {device.device for device in context.topology.devices().values() if device.placed}
+    known = {device.device for device in context.topology.devices().values() if device.is_placeable}
     if {device.device for device in after.devices} - known:
         raise Conflict(
             "layout.members_changed",
@@ -142,7 +142,7 @@ async def apply(context: AdminContext, digest: bytes, *, force: bool) -> Planned
     return planned
 
 
-def newest(context: AdminContext) -> Layout | None:
+def get_current_layout(context: AdminContext) -> Layout | None:
     """Returns the current layout, or None if there is none yet."""
     try:
         return context.topology.layout()
@@ -150,10 +150,10 @@ def newest(context: AdminContext) -> Layout | None:
         return None
 
 
-def shown_profile(context: AdminContext, name: str, layout: Layout) -> Profile:
+def choose_display_profile(context: AdminContext, name: str, layout: Layout) -> Profile:
     """Returns the profile used to count slots: the named one, or else the cluster's default."""
     topology = context.meta.view.topology()
-    return choice_on(Policy(profile=name or DEFAULT_PROFILE.of(topology)), layout, topology).profile
+    return choose_for_layout(Policy(profile=name or DEFAULT_PROFILE.of(topology)), layout, topology).profile
 
 
 async def blocks_by_epoch(context: AdminContext) -> tuple[dict[LayoutEpoch, int], bool]:
@@ -226,7 +226,7 @@ async def _assess(context: AdminContext, before: Layout | None, after: Layout, *
 def _compute_risks(movement: Movement) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Returns the warnings and refusals. It runs off the event loop, so it also precomputes the reply's figures."""
     _ = movement.devices, movement.least_bytes, movement.moved_bytes
-    return risk.warnings(movement), risk.refusals(movement)
+    return risk.warnings(movement), risk.list_refusal_reasons(movement)
 
 
 def _warn_if_moving(context: AdminContext) -> tuple[str, ...]:

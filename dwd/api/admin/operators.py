@@ -75,10 +75,10 @@ async def add_operator(
     if old is not None and old.standing is Standing.ENABLED and old.key in {b"", signed.peer.key}:
         scopes.require_unchanged(context.meta.view, old, buckets)
     elif old is None or old.key != signed.peer.key:
-        await scopes.confine(context, name, signed.peer.key, role, buckets)
+        await scopes.store_scope(context, name, signed.peer.key, role, buckets)
     await propose(context, _build_add_command(signed, role, added_by, replace=expired), deadline=context.deadline())
     if old is not None and old.key != signed.peer.key:
-        await scopes.forget(context, name, old.key)
+        await scopes.remove_scope(context, name, old.key)
     _log.warning("operator added", operator=name, role=role_name(role), by=added_by)
     return await _build_result(context, signed)
 
@@ -131,7 +131,7 @@ async def issue_operator(context: AdminContext, peer: Peer, name: str, role_want
         deadline = context.deadline(ISSUE_SECONDS)
         scope = scopes.scope_of(context.meta.view, name, old.key) if old is not None and role is not Role.ADMIN else ()
         if old is None or old.key != signed.peer.key:
-            await scopes.confine(context, name, signed.peer.key, role, scope)
+            await scopes.store_scope(context, name, signed.peer.key, role, scope)
         await propose(context, _build_add_command(signed, role, added_by, replace=True), deadline=deadline)
     except (Unavailable, DeadlineExceeded, OutcomeUnknown):
         if old is None or old.key not in {b"", signed.peer.key} or old.standing is not Standing.ENABLED:
@@ -142,7 +142,7 @@ async def issue_operator(context: AdminContext, peer: Peer, name: str, role_want
         signed = _sign(context, name, request, min(EMERGENCY, context.operator_life))
         return Issued(row=old, certificate=signed.certificate, authority=signed.authority, topology=signed.topology)
     if old is not None and (old.key != signed.peer.key or role is Role.ADMIN):
-        await scopes.forget(context, name, old.key)
+        await scopes.remove_scope(context, name, old.key)
     _log.warning("operator certificate issued on a node", operator=name, role=role_name(role), by=added_by)
     return await _build_result(context, signed)
 

@@ -93,7 +93,7 @@ async def explain(
     )
 
 
-def stored_as(context: AdminContext, policy: Policy) -> str:
+def resolve_scheme(context: AdminContext, policy: Policy) -> str:
     """Returns the scheme that the policy currently selects, or "" while there is no layout."""
     try:
         failure_domains = domains(context)
@@ -103,7 +103,7 @@ def stored_as(context: AdminContext, policy: Policy) -> str:
     return (chosen.meanwhile or chosen.profile).scheme
 
 
-def imagine(*, devices: int, nodes: int, zones: int) -> Domains | None:
+def build_hypothetical_domains(*, devices: int, nodes: int, zones: int) -> Domains | None:
     """Builds hypothetical failure domains, or returns None if all counts are 0. Raises InvalidArgument."""
     return even_domains(devices=devices, nodes=nodes, zones=zones) if devices or nodes or zones else None
 

@@ -34,7 +34,7 @@ class RecoveryRecord:
     """The number of groups that may have lost acknowledged entries."""
 
 
-def record_command(order: RecoveryOrder) -> SetSetting:
+def build_record_command(order: RecoveryOrder) -> SetSetting:
     """Returns the idempotent command that records the recovery in the control group."""
     recovered = [plan for plan in order.plan.groups if plan.chosen]
     document = {
@@ -48,7 +48,7 @@ def record_command(order: RecoveryOrder) -> SetSetting:
     return SetSetting(name=f"{PREFIX}{hex_id(order.epoch)}", value=json.dumps(document, separators=(",", ":")))
 
 
-def audit_gap(order: RecoveryOrder) -> AuditEvent | None:
+def build_audit_gap_event(order: RecoveryOrder) -> AuditEvent | None:
     """Returns an audit event if the recovery may have lost audit records."""
     plan = next((group_plan for group_plan in order.plan.groups if group_plan.group == AUDIT_GROUP), None)
     if plan is None or (plan.chosen and not plan.losses_possible and plan.committed <= plan.kept):

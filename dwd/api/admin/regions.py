@@ -33,7 +33,7 @@ class RegionSpec:
     paused: bool | None = None
 
 
-async def own_endpoints(context: AdminContext, given: tuple[str, ...], *, untried: bool) -> tuple[str, ...]:
+async def resolve_own_endpoints(context: AdminContext, given: tuple[str, ...], *, untried: bool) -> tuple[str, ...]:
     """Validates and returns this region's endpoints. Raises InvalidArgument or SafetyRefused.
 
     Outside a federation, it also probes each endpoint unless `untried` is set.
@@ -83,7 +83,7 @@ async def set_region(context: AdminContext, name: str, spec: RegionSpec) -> Regi
     """Changes a region. Raises NotFound, InvalidArgument, Conflict and the errors of `ConfigPaxos.change`."""
 
     def amend(config: FederationConfig) -> FederationConfig:
-        region = config.named(name)
+        region = config.region_by_name(name)
         changed = replace(
             region,
             endpoints=spec.endpoints or region.endpoints,
@@ -94,7 +94,7 @@ async def set_region(context: AdminContext, name: str, spec: RegionSpec) -> Regi
         )
         return config_changes.with_region(config, changed)
 
-    return (await context.regions.paxos.change(amend, deadline=context.deadline())).named(name)
+    return (await context.regions.paxos.change(amend, deadline=context.deadline())).region_by_name(name)
 
 
 async def summary(context: AdminContext) -> str:
@@ -106,7 +106,7 @@ async def summary(context: AdminContext) -> str:
     if own.state is RegionState.REMOVED:
         return f"{own.name} (here) was removed and does not serve clients; see `dwctl region secede`"
     with suppress(DwError):  # status must work when the control group has no quorum
-        outlook = await context.regions.failover.prober.outlook(deadline=context.deadline(PEER_SECONDS))
+        outlook = await context.regions.failover.prober.read_reports(deadline=context.deadline(PEER_SECONDS))
     matrix = Matrix(federation, outlook)
 
     def describe(region: Region) -> str:
@@ -123,7 +123,7 @@ async def summary(context: AdminContext) -> str:
     return ", ".join(map(describe, federation.charter.members()))
 
 
-def why_unsettled(context: AdminContext, bucket: Account) -> str:
+def explain_pending_bucket(context: AdminContext, bucket: Account) -> str:
     """Explains why a local bucket does not yet match its replicated definition, and what to do."""
     if not bucket.notes.values(LIVE):
         merged = bucket.notes.values(MERGED_INTO)
@@ -132,7 +132,7 @@ def why_unsettled(context: AdminContext, bucket: Account) -> str:
             if merged
             else "it was deleted in another region and is being deleted here"
         )
-    if not context.meta.view.shared_bucket(bucket.name):
+    if not context.meta.view.shared_bucket_id(bucket.name):
         return "it is being created here"
     return f"a different bucket has the same name here; run `dwctl region merge-bucket {bucket.name}` to merge them"
 

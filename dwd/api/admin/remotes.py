@@ -21,7 +21,7 @@ from dwd.net.http.tls import client_context
 from dwd.net.keys.remote_keys import encrypt_remote_keys
 from dwd.objects.s3client.core.address import AWS_REGION, check_endpoint
 from dwd.objects.s3client.core.requests import Request
-from dwd.objects.transfer.remote_features import settings_of
+from dwd.objects.transfer.remote_features import feature_settings
 
 _REGION = re.compile(r"[a-z0-9-]{1,32}")
 _BUCKET = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,254}")
@@ -133,7 +133,7 @@ async def remove_remote(context: AdminContext, name: str, *, by: str) -> None:
     remote_tiers = await check_unused(context, name)
     await propose(context, RemoveRemote(name=name), deadline=context.deadline())
     await forget_tiers(context, remote_tiers)
-    for setting in settings_of(context.meta.view.topology(), name):
+    for setting in feature_settings(context.meta.view.topology(), name):
         _ = await context.meta.control(SetSetting(name=setting, value=""), deadline=context.deadline())
     _log.info("remote removed", remote=name, by=by)
 

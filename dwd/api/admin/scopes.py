@@ -108,13 +108,13 @@ def require_unchanged(view: ControlView, operator: OperatorRow, buckets: Sequenc
         raise Conflict("operator.scope", message, hint=hint)
 
 
-async def confine(context: AdminContext, name: str, key: bytes, role: Role, buckets: Sequence[str]) -> None:
+async def store_scope(context: AdminContext, name: str, key: bytes, role: Role, buckets: Sequence[str]) -> None:
     """Stores the scope for a new operator key. Without buckets, it removes any scope left by a failed attempt.
 
     Raises InvalidArgument, and Conflict while some node runs a daemon that knows no scopes.
     """
     if not buckets:
-        await forget(context, name, key)
+        await remove_scope(context, name, key)
         return
     if role is Role.ADMIN:
         message = "an admin cannot be restricted to buckets, because admins can add operators"
@@ -129,7 +129,7 @@ async def confine(context: AdminContext, name: str, key: bytes, role: Role, buck
     await _open_records(context).put(f"{name}/{key.hex()}", Scope(buckets=tuple(dict.fromkeys(buckets))))
 
 
-async def forget(context: AdminContext, name: str, key: bytes) -> None:
+async def remove_scope(context: AdminContext, name: str, key: bytes) -> None:
     """Removes the scope of a key, if it has one."""
     if scope_of(context.meta.view, name, key):
         await _open_records(context).remove(f"{name}/{key.hex()}")

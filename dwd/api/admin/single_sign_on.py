@@ -18,7 +18,7 @@ from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
-from dwd.meta.core.command_versions import too_early
+from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS, SINGLE_SIGN_ON
 from dwd.meta.core.control.commands import CreateApiToken
 from dwd.meta.core.control.iam.entities import AUTHORITY, ISSUER, KEYS, Entity
@@ -26,7 +26,7 @@ from dwd.meta.core.control.rows import ApiTokenRow, TokenRole
 from dwd.meta.records import Records
 from dwd.net.keys.api_tokens import new_api_token
 from dwd.objects.iam.claims import explain_missing, read_claim
-from dwd.objects.iam.issuer import meets
+from dwd.objects.iam.issuer import matches_claims
 from dwd.objects.iam.oidc import Claims, Provider
 
 SECRET_VERSION, SECRET_CHARACTERS_MAX = 20, 4_096
@@ -63,7 +63,7 @@ class SingleSignOn:
     def providers(self) -> dict[str, SignOnProvider]:
         """Returns the providers that operators can sign in with, according to the local replica."""
         view, usable = self._context.meta.view, {}
-        for record in self._records.known(view) if view.topology_or_none() is not None else ():
+        for record in self._records.read_local(view) if view.topology_or_none() is not None else ():
             attributes, settings = view.iam(Entity.PROVIDER, record.name), record.value
             if attributes.get(ISSUER) == settings.issuer and not attributes.get(KEYS):
                 authority = attributes.get(AUTHORITY, "")
@@ -75,7 +75,7 @@ class SingleSignOn:
         """Returns a provider with its client secret. The name may be empty if there is only one. Raises NotFound."""
         usable = self.providers()
         if selected := usable.get(name or (next(iter(usable)) if len(usable) == 1 else "")):
-            for record in self._records.known(self._context.meta.view):
+            for record in self._records.read_local(self._context.meta.view):
                 if record.name == selected.name and record.sealed and record.value == selected.settings:
                     return replace(selected, client_secret=self._open_secret_records().secret(record).decode())
             return selected
@@ -93,8 +93,8 @@ class SingleSignOn:
         if len(client_secret) > SECRET_CHARACTERS_MAX or not client_secret.isprintable():
             raise InvalidArgument("sign_on.arguments", "the client secret is invalid", hint="check the file")
         if client_secret and self._context.meta.version(CONTROL_GROUP) < SECRET_VERSION:
-            raise too_early("single sign-on with a client secret", SECRET_VERSION)
-        attributes = await iam.current(self._context, Entity.PROVIDER, name)
+            raise version_needed_error("single sign-on with a client secret", SECRET_VERSION)
+        attributes = await iam.read_entity(self._context, Entity.PROVIDER, name)
         if attributes.get(KEYS):
             message = f"provider {name} has fixed keys and is never contacted"
             raise InvalidArgument("sign_on.arguments", message, hint="add it again without --jwks-file")
@@ -156,7 +156,7 @@ def list_missing_claims(claims: Claims, rules: tuple[str, ...]) -> list[str]:
 
 
 def _role_of(claims: Claims, rules: tuple[str, ...]) -> TokenRole:
-    matched = {role for role, claim, pattern in map(_split_rule, rules) if meets(claims, {claim: [pattern]})}
+    matched = {role for role, claim, pattern in map(_split_rule, rules) if matches_claims(claims, {claim: [pattern]})}
     if best := next((role for role in RANKED_ROLES if role in matched), None):
         return ROLES[best]
     hint = "ask an admin to compare `dwctl oidc list` with the claims in your ID token"

@@ -14,8 +14,8 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.base.units import format_time
 from dwd.base.validation.fields import Refusal, TextField, declare
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
-from dwd.base.validation.rules import form, length
-from dwd.meta.core.command_versions import too_early
+from dwd.base.validation.rules import length, pattern_rule
+from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import (
     CreateAccessKey,
     CreateUser,
@@ -49,7 +49,9 @@ USER_NAME = declare(
         about="The name of an S3 user. It can be an email address.",
         rules=(
             length(1, NAME_CHARACTERS_MAX),
-            form("a-z, 0-9, dot, dash, underscore and @, starting with a letter or digit", r"[a-z0-9][a-z0-9._@-]*"),
+            pattern_rule(
+                "a-z, 0-9, dot, dash, underscore and @, starting with a letter or digit", r"[a-z0-9][a-z0-9._@-]*"
+            ),
         ),
         refusal=Refusal(code="user.bad_name"),
     )
@@ -60,7 +62,7 @@ _KEY_ID = declare(
         about="The id of an access key that is given, and not generated.",
         rules=(
             length(3, 128),
-            form(
+            pattern_rule(
                 "letters, digits and ._@+=-, starting with a letter or digit, "
                 f"but not with {SESSION_PREFIX} or {TOKEN_PREFIX}",
                 rf"(?!{SESSION_PREFIX}|{TOKEN_PREFIX})[A-Za-z0-9][A-Za-z0-9._@+=-]*",
@@ -97,7 +99,7 @@ async def set_user(
 ) -> UserView:
     """Updates the user's attributes that are not None. Raises NotFound or InvalidArgument."""
     if minio_compatible is not None and context.meta.version(CONTROL_GROUP) < MINIO_USER_VERSION:
-        raise too_early("MinIO compatibility", MINIO_USER_VERSION)
+        raise version_needed_error("MinIO compatibility", MINIO_USER_VERSION)
     if no_new_buckets is not None:
         require_limitable(context, admin=no_new_buckets and (await user_view(context, name)).user.admin)
         await iam.change(context, edit_of(Entity.USER, name, {NO_NEW_BUCKETS: YES if no_new_buckets else ""}))
@@ -162,7 +164,7 @@ async def create_access_key(
     if expires_unix_ms and expires_unix_ms <= context.clock.unix_ms():
         message = f"the key would have expired at {format_time(max(expires_unix_ms, 0))}"
         raise InvalidArgument("key.expired", message, hint="choose a time in the future")
-    limits = {EXPIRES: str(expires_unix_ms or ""), DOCUMENT: policy and await iam.checked_policy(policy, context)}
+    limits = {EXPIRES: str(expires_unix_ms or ""), DOCUMENT: policy and await iam.validate_policy(policy, context)}
     key = given or new_access_key()
     limits[GENERATION] = secrets.token_hex(8) if given else ""
     command = CreateAccessKey(access_key=key.id, user=user, sealed_secret=encrypt_secret(context.keyring(), key))

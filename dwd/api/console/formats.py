@@ -11,7 +11,7 @@ from urllib.parse import quote, urlencode
 from markupsafe import Markup
 
 from dwd.api.console.options import ROOT
-from dwd.base.escaping import visible, visible_lines
+from dwd.base.escaping import escape_invisible, escape_lines
 from dwd.base.failovers import partition_in_words
 from dwd.base.manual import help_command
 from dwd.base.step_titles import step_title
@@ -60,7 +60,7 @@ def tone(state: str) -> str:
     return _TONE_OF.get(state.lower(), "plain")
 
 
-def optional(message: Any, name: str) -> Any:
+def get_optional_field(message: Any, name: str) -> Any:
     """Returns an optional field of a protobuf message, or None where it is absent."""
     return getattr(message, name) if message.HasField(name) else None
 
@@ -74,14 +74,14 @@ def fill_tone(used: float) -> str:
     return "bad" if used >= 0.95 else "warn" if used >= 0.85 else ""
 
 
-def moment(unix_ms: int) -> Markup | str:
+def render_time(unix_ms: int) -> Markup | str:
     """Renders a time in UTC."""
     if not unix_ms:
         return UNKNOWN
     return Markup('<time datetime="{}">{}</time>').format(format_instant(unix_ms), format_time(unix_ms))
 
 
-def ago(unix_ms: int) -> Markup | str:
+def render_relative_time(unix_ms: int) -> Markup | str:
     """Renders a time that the browser shows as "3 min ago" or "in 2 h", so the HTML need not be resent as it ages."""
     if not unix_ms:
         return UNKNOWN
@@ -89,23 +89,23 @@ def ago(unix_ms: int) -> Markup | str:
     return markup.format(format_instant(unix_ms), format_time(unix_ms))
 
 
-def prose(text: str) -> Markup:
+def render_message(text: str) -> Markup:
     """Renders a message as HTML, with backquoted text as code."""
-    pieces = _QUOTED.split(visible_lines(text))
+    pieces = _QUOTED.split(escape_lines(text))
     return Markup().join(
         Markup("<code>{}</code>").format(piece) if index % 2 else piece for index, piece in enumerate(pieces)
     )
 
 
-def marked(text: str) -> Markup:
+def render_markdown(text: str) -> Markup:
     """Renders the little Markdown that runbooks need: code and bold. Anything else stays as it was written."""
-    pieces = _STRONG.split(visible_lines(text))
+    pieces = _STRONG.split(escape_lines(text))
     return Markup().join(
-        Markup("<b>{}</b>").format(piece) if index % 2 else prose(piece) for index, piece in enumerate(pieces)
+        Markup("<b>{}</b>").format(piece) if index % 2 else render_message(piece) for index, piece in enumerate(pieces)
     )
 
 
-def sentence(text: str) -> str:
+def format_sentence(text: str) -> str:
     """Begins a message with a capital, unless its first word is a name, and ends it with a full stop."""
     first = text.partition(" ")[0]
     return (text[0].upper() + text[1:] if first.isalpha() else text).removesuffix(".") + "." if text else ""
@@ -141,7 +141,7 @@ def _allow_unknown(render: Callable[[Any], str]) -> Callable[[Any], str]:
 
 
 FILTERS: dict[str, Callable[..., Any]] = {
-    "ago": ago,
+    "ago": render_relative_time,
     "bytes": _allow_unknown(format_bytes),
     "counted": counted,
     "day": lambda unix_ms: format_time(unix_ms).partition(" ")[0],
@@ -150,18 +150,18 @@ FILTERS: dict[str, Callable[..., Any]] = {
     "first_few": first_few,
     "json_rows": json_rows,
     "left": _allow_unknown(time_left),
-    "marked": marked,
-    "moment": moment,
+    "marked": render_markdown,
+    "moment": render_time,
     "number": _allow_unknown("{:,.0f}".format),
-    "optional": optional,
+    "optional": get_optional_field,
     "owner": lambda name: "(system)" if name == STS_USER else name,
     "percent": percent,
-    "prose": prose,
+    "prose": render_message,
     "step_title": step_title,
     "partition_in_words": partition_in_words,
     "help_command": help_command,
-    "sentence": sentence,
-    "tame": visible,
+    "sentence": format_sentence,
+    "tame": escape_invisible,
     "target": lambda share: f"{share * 100:.6g}\N{NO-BREAK SPACE}%",
     "tone": tone,
 }

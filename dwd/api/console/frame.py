@@ -41,13 +41,15 @@ class Frame:
         by_section = {section.value: [page for page in self._listed if page.section is section] for section in Section}
         self._menu = {heading: listed for heading, listed in by_section.items() if listed}
 
-    async def part(self, page: Page, part: Part, view: View) -> Markup:
+    async def render_part(self, page: Page, part: Part, view: View) -> Markup:
         """Renders one part of a page, or the error that prevents showing it."""
         try:
-            return await self._renderer.render(page.template, part.name, await loaded(part.load(view)), view=view)
+            return await self._renderer.render(
+                page.template, part.name, await load_with_timeout(part.load(view)), view=view
+            )
         except Exception as error:  # noqa: BLE001 - the other parts of the page are still of use
             macro = "no_cluster" if page is FRAME else "failure"
-            return await self._renderer.render(FRAME.template, macro, {"error": presentable(error)})
+            return await self._renderer.render(FRAME.template, macro, {"error": sanitize_error(error)})
 
     async def page(self, page: Page, view: View, session: Session, values: Values, parts: dict[str, Markup]) -> Markup:
         """Renders a whole page from the arguments of its macro and the HTML of its parts."""
@@ -72,7 +74,7 @@ class Frame:
             return await self._renderer.render(FRAME.template, "alone", {"title": title, "content": content})
         return await self._render_layout(*viewer, title=title, content=content, cluster="", files=(), live="")
 
-    async def sign_in(self, go_to: str, providers: Sequence[str], error: DwError | None = None) -> Markup:
+    async def render_sign_in(self, go_to: str, providers: Sequence[str], error: DwError | None = None) -> Markup:
         values = {"go_to": go_to, "providers": providers, "error": error}
         return await self._renderer.render(FRAME.template, "sign_in", values)
 
@@ -87,7 +89,7 @@ class Frame:
         return await self._renderer.render(FRAME.template, "whole", values)
 
 
-async def loaded(loading: Awaitable[Values]) -> Values:
+async def load_with_timeout(loading: Awaitable[Values]) -> Values:
     """Waits for the values of a page or part. Raises DeadlineExceeded when they take too long."""
     try:
         async with asyncio.timeout(LOAD_SECONDS):
@@ -97,7 +99,7 @@ async def loaded(loading: Awaitable[Values]) -> Values:
         raise DeadlineExceeded("console.slow", message, hint="run `dwctl why cluster` to find the cause") from None
 
 
-def presentable(error: Exception) -> DwError:
+def sanitize_error(error: Exception) -> DwError:
     """Returns an error that is safe to show. A bug is logged and replaced by an error with the log entry's id."""
     if isinstance(error, DwError) and not isinstance(error, InvariantViolation):
         return error

@@ -48,7 +48,7 @@ def chosen_span(view: View) -> str:
     return span
 
 
-async def recorded(
+async def query_history(
     view: View, queries: Iterable[Mapping[str, object]], seconds: int, step_seconds: int = 0
 ) -> Recorded:
     """Queries all nodes' metrics for the last `seconds`, or with 0 their current values.

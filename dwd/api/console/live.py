@@ -76,7 +76,7 @@ class Live:
     def __len__(self) -> int:
         return len(self._streams)
 
-    async def first(self, page: Page, part: Part, view: View) -> Markup:
+    async def render_initial(self, page: Page, part: Part, view: View) -> Markup:
         """Renders a part for a page that is being served, and keeps it for the stream that the page will open."""
         html, key = await self._render(page, part, view), _make_feed_key(page, part, view)
         if key in self._feeds:
@@ -93,14 +93,14 @@ class Live:
         for feed in self._feeds.values():
             feed.outdated.set()
 
-    def stir(self) -> None:
+    def wake_streams(self) -> None:
         """Wakes every stream, so that it rechecks its session."""
         for stream in self._streams:
             stream.stirred.set()
 
     async def close(self) -> None:
         self._closed = True
-        self.stir()
+        self.wake_streams()
         await self._tasks.close()
 
     async def events(

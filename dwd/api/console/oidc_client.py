@@ -129,7 +129,7 @@ class OidcClient:
         if not isinstance(url, str) or not isinstance(access_token, str):
             return claims
         try:
-            _, user_info = await oidc.ask(through.provider, url, authorization=f"Bearer {access_token}")
+            _, user_info = await oidc.call_provider(through.provider, url, authorization=f"Bearer {access_token}")
         except Unavailable as error:
             _log.warning("cannot read userinfo", provider=through.name, error=error.fields["why"])
             return claims
@@ -163,7 +163,9 @@ class OidcClient:
                 pair = f"{quote_plus(through.settings.client_id)}:{quote_plus(secret)}"
                 authorization = f"Basic {base64.b64encode(pair.encode()).decode()}"
         try:
-            return await oidc.ask(through.provider, url, urlencode(form, errors="replace").encode(), authorization)
+            return await oidc.call_provider(
+                through.provider, url, urlencode(form, errors="replace").encode(), authorization
+            )
         except Unavailable as error:
             raise _make_provider_error(through, str(error.fields["why"])) from None
 

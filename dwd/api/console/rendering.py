@@ -17,9 +17,9 @@ from dwd.api.console.formats import FILTERS, url, with_query
 from dwd.api.console.options import STATIC
 from dwd.api.console.page import Values
 from dwd.api.points import CONSOLE_PAGES
-from dwd.base.escaping import visible_lines
+from dwd.base.escaping import escape_lines
 from dwd.base.frozen import frozen
-from dwd.base.redundancy import single_copies
+from dwd.base.redundancy import describe_single_copies
 from dwd.runtime.pinned_package import read_folder
 
 HERE = Path(__file__).parent
@@ -55,7 +55,7 @@ class Renderer:
         )
         self._templates.filters.update(FILTERS)
         self._templates.globals.update(
-            url=url, with_query=with_query, static=self._build_static_url, single_copies=single_copies
+            url=url, with_query=with_query, static=self._build_static_url, single_copies=describe_single_copies
         )
         self._templates.globals["ui"] = self._templates.get_template("ui.html").module
 
@@ -79,7 +79,7 @@ def folders(name: str) -> list[Path]:
 
 def _escape_invisible(value: object) -> object:
     """Escapes invisible characters. A value that a form sends back must stay exact, so it takes the filter `e`."""
-    return visible_lines(value) if isinstance(value, str) and not isinstance(value, Markup) else value
+    return escape_lines(value) if isinstance(value, str) and not isinstance(value, Markup) else value
 
 
 def _read_files(name: str) -> dict[str, bytes]:

@@ -28,7 +28,7 @@ def json_reply(document: Mapping[str, object]) -> Reply:
     return Reply(headers={"Content-Type": JSON}, body=json.dumps(document).encode())
 
 
-def failed(incoming: MountRequest, error: DwError, body: str, media_type: str = HTML) -> Reply:
+def build_error_reply(incoming: MountRequest, error: DwError, body: str, media_type: str = HTML) -> Reply:
     incoming.record.error = error.code
     problem = problem_of(error, incoming.record.request_id, for_operator=True)
     headers = {**problem_headers(problem), "Content-Type": media_type}

@@ -14,7 +14,7 @@ from dwd.api.admin.tokens import operator_role
 from dwd.api.console.context import ConsoleContext
 from dwd.api.console.oidc_client import OidcClient
 from dwd.api.console.page import Arguments
-from dwd.api.rest.authentication import bearer_of, require_in_force
+from dwd.api.rest.authentication import bearer_of, require_valid_token
 from dwd.base.errors import Busy, NotFound, Unauthenticated
 from dwd.base.units import counted
 from dwd.base.validation.rates import Rate, Rates
@@ -51,7 +51,7 @@ class SignIn:
         secret, user = form["key"].strip(), form["user"].strip().encode()
         row, _ = await self._context.tokens.find(id_of(secret) or "", fresh=False)
         try:
-            row = require_in_force(secret, row, None, self._clock.unix_ms())
+            row = require_valid_token(secret, row, None, self._clock.unix_ms())
         except Unauthenticated:
             raise _make_wrong_key_error() from None
         if not any(hmac.compare_digest(user, name.encode()) for name in (row.name, row.token)):
@@ -61,12 +61,12 @@ class SignIn:
         _ = operator_role(row.role)
         return bearer_of(row), row.name
 
-    async def leave_for(self, provider: str, redirect_uri: str, go_to: str, address: str) -> tuple[str, str]:
+    async def begin_code_flow(self, provider: str, redirect_uri: str, go_to: str, address: str) -> tuple[str, str]:
         """Starts the OIDC code flow. Returns the provider's URL, and the cookie that the browser must send back."""
         selected, verifier = self._require_sign_on(address).provider(provider), secrets.token_urlsafe(VERIFIER_BYTES)
         return await self._client.authorization_url(selected, verifier, redirect_uri), f"{verifier}.{quote(go_to)}"
 
-    async def returned(
+    async def finish_code_flow(
         self, provider: str, redirect_uri: str, cookie: str, query: Mapping[str, str], address: str
     ) -> tuple[Peer, str]:
         """Completes the OIDC code flow. Returns the caller and the display name."""
@@ -88,7 +88,7 @@ class SignIn:
         verifier, _, device_code = handle.partition(".")
         return await self._client.poll_device(self._require_sign_on(address).provider(provider), verifier, device_code)
 
-    async def token_for(self, provider: str, claims: Claims) -> tuple[ApiTokenRow, str]:
+    async def issue_token(self, provider: str, claims: Claims) -> tuple[ApiTokenRow, str]:
         sign_on = self._require_sign_on()
         return await sign_on.sign_in(sign_on.provider(provider), claims)
 

@@ -19,7 +19,7 @@ from dwd.api.console.context import ConsoleContext
 from dwd.api.console.frame import Frame
 from dwd.api.console.options import ROOT, SIGN_IN
 from dwd.api.console.page import Arguments
-from dwd.api.console.replies import failed, html_reply, json_reply, read_form
+from dwd.api.console.replies import build_error_reply, html_reply, json_reply, read_form
 from dwd.api.console.sessions import Session, Sessions
 from dwd.api.console.sign_in import SignIn, destination_of
 from dwd.api.rest.authentication import bearer_of
@@ -52,7 +52,7 @@ class SignInRoutes:
         reads = head.method in {"GET", "HEAD"}
         if path == SIGN_IN and reads:
             return html_reply(
-                await self._frame.sign_in(_restrict_url(head.query.get("next", "")), self._sign_in.providers())
+                await self._frame.render_sign_in(_restrict_url(head.query.get("next", "")), self._sign_in.providers())
             )
         if path == SIGN_IN:
             form = await read_form(incoming)
@@ -73,11 +73,11 @@ class SignInRoutes:
         if "state" in head.query:
             sent = browsers.cookies(head.headers, name)
             cookie = sent[0] if len(sent) == 1 else ""
-            authenticate = partial(self._sign_in.returned, provider, redirect_uri, cookie, head.query, address)
+            authenticate = partial(self._sign_in.finish_code_flow, provider, redirect_uri, cookie, head.query, address)
             return await self._begin(incoming, authenticate, _restrict_url(destination_of(cookie)), before)
         go_to = _restrict_url(head.query.get("next", ""))
         try:
-            url, cookie = await self._sign_in.leave_for(provider, redirect_uri, go_to, address)
+            url, cookie = await self._sign_in.begin_code_flow(provider, redirect_uri, go_to, address)
         except DwError as error:
             return await self._refuse(incoming, go_to, error)
         cookie_header = browsers.set_cookie(name, cookie, secure=incoming.secure, seconds=AWAY_SECONDS)
@@ -94,15 +94,15 @@ class SignInRoutes:
         try:
             claims = await self._sign_in.poll_device(provider, form["handle"], address)
         except DwError as error:
-            self._context.middleware.refuse(incoming.request.next("SignIn", Effect.SIGN_IN), error)
+            self._context.middleware.refuse(incoming.request.create_sibling("SignIn", Effect.SIGN_IN), error)
             raise
         if isinstance(claims, str):
             return json_reply({"waiting": claims})
-        request = incoming.request.next("SignIn", Effect.SIGN_IN)
+        request = incoming.request.create_sibling("SignIn", Effect.SIGN_IN)
 
         async def work() -> Reply:
-            await self._context.middleware.screen(request)
-            row, secret = await self._sign_in.token_for(provider, claims)
+            await self._context.middleware.check_before_auth(request)
+            row, secret = await self._sign_in.issue_token(provider, claims)
             await self._admit(request, bearer_of(row))
             return json_reply({"token": secret, "name": row.name, "grpc": listener[0], "authority": listener[1]})
 
@@ -116,11 +116,11 @@ class SignInRoutes:
         before: Session | None,
         credential: str = "",
     ) -> Reply:
-        request = incoming.request.next("SignIn", Effect.SIGN_IN)
+        request = incoming.request.create_sibling("SignIn", Effect.SIGN_IN)
         request.credential = credential
 
         async def work() -> Reply:
-            await self._context.middleware.screen(request)
+            await self._context.middleware.check_before_auth(request)
             peer, name = await who()
             await self._admit(request, peer)
             cookie = browsers.session_cookie(self._context.options, self._sessions.begin(peer, name), incoming.secure)
@@ -140,7 +140,9 @@ class SignInRoutes:
         await self._context.middleware.admit(request)
 
     async def _refuse(self, incoming: MountRequest, go_to: str, error: DwError) -> Reply:
-        return failed(incoming, error, await self._frame.sign_in(go_to, self._sign_in.providers(), error))
+        return build_error_reply(
+            incoming, error, await self._frame.render_sign_in(go_to, self._sign_in.providers(), error)
+        )
 
 
 def _restrict_url(url: str) -> str:

@@ -20,13 +20,20 @@ from dwd.api.admin.rpc.invoker import AdminInvoker
 from dwd.api.admin.rpc.middleware.interceptor import identify
 from dwd.api.console import browsers
 from dwd.api.console.context import ConsoleContext
-from dwd.api.console.formats import sentence, with_query
-from dwd.api.console.frame import CLUSTER, FRAME, Frame, loaded, presentable
+from dwd.api.console.formats import format_sentence, with_query
+from dwd.api.console.frame import CLUSTER, FRAME, Frame, load_with_timeout, sanitize_error
 from dwd.api.console.live import Live
 from dwd.api.console.options import LIVE, ROOT, SIGN_IN, SIGN_OUT, STATIC
 from dwd.api.console.page import Arguments, Page, Part, Transfer, TransferRoute, View
 from dwd.api.console.rendering import Renderer
-from dwd.api.console.replies import FORM_BYTES_MAX, LARGE_FORM_BYTES_MAX, failed, html_reply, json_reply, read_form
+from dwd.api.console.replies import (
+    FORM_BYTES_MAX,
+    LARGE_FORM_BYTES_MAX,
+    build_error_reply,
+    html_reply,
+    json_reply,
+    read_form,
+)
 from dwd.api.console.rpc.api import Api
 from dwd.api.console.sessions import SIGN_IN_AGAIN, SIGNED_OUT, Session, Sessions
 from dwd.api.console.sign_in_routes import SignInRoutes
@@ -59,7 +66,7 @@ class Site:
             context.clock, context.role_of, lambda: min(context.options.idle_seconds, context.logoff_seconds())
         )
         self._sign_in = SignInRoutes(context, self._frame, self.sessions, self._end)
-        self.live = Live(self._frame.part, self.sessions, context.clock)
+        self.live = Live(self._frame.render_part, self.sessions, context.clock)
         targets: list[tuple[str, Page | TransferRoute]] = [
             (route.method, route) for page in pages for route in page.transfers
         ]
@@ -75,7 +82,7 @@ class Site:
             self._admit(incoming)
             reply = await self._route(incoming, session)
         except Exception as error:  # noqa: BLE001 - whatever it is, this person gets a page that says so
-            reply = await self._refuse(incoming, session, presentable(error))
+            reply = await self._refuse(incoming, session, sanitize_error(error))
         return replace(reply, headers={**browsers.HEADERS, **reply.headers})
 
     async def close(self) -> None:
@@ -91,7 +98,7 @@ class Site:
         try:
             self._require_safe_transport(incoming)
         except DwError as error:
-            self._middleware.refuse(incoming.request.next(VISIT, Effect.LOOK), error)
+            self._middleware.refuse(incoming.request.create_sibling(VISIT, Effect.LOOK), error)
             raise
 
     def _require_safe_transport(self, incoming: MountRequest) -> None:
@@ -129,13 +136,15 @@ class Site:
         """Runs the page request through the middleware. The admin calls that it makes are checked separately."""
         identify(incoming.request, session.peer, self.sessions.role(session))
         action = {LIVE: "Stream", SIGN_OUT: "SignOut"}.get(incoming.head.raw_path.removesuffix("/"), VISIT)
-        request = incoming.request.next(action, Effect.SIGN_IN if action == "SignOut" and not reads else Effect.LOOK)
+        request = incoming.request.create_sibling(
+            action, Effect.SIGN_IN if action == "SignOut" and not reads else Effect.LOOK
+        )
 
         async def work() -> Reply:
             if not reads:
                 browsers.require_token(incoming.head.headers.get(browsers.CSRF_HEADER, ""), session.csrf_token)
             if request.effect is Effect.LOOK:  # nobody is kept from signing out
-                await self._middleware.screen(request)
+                await self._middleware.check_before_auth(request)
                 await self._middleware.admit(request)
             return Reply()
 
@@ -151,7 +160,7 @@ class Site:
         raise NotFound("console.no_page", "page not found", hint="choose a page from the menu")
 
     def _view(self, incoming: Request, session: Session, path: str, arguments: Mapping[str, str]) -> View:
-        role, api = self.sessions.role(session), self._api.during(incoming)
+        role, api = self.sessions.role(session), self._api.bind_request(incoming)
         return View(api=api, clock=self._clock, peer=session.peer, role=role, path=path, arguments=Arguments(arguments))
 
     def _serve_static(self, name: str) -> Reply:
@@ -162,12 +171,12 @@ class Site:
 
     def _end(self, session: Session, why: str) -> None:
         self.sessions.end(session, why)
-        self.live.stir()
+        self.live.wake_streams()
 
     async def _show(self, page: Page, view: View, session: Session) -> Reply:
-        values = await loaded(page.load(view)) if page.load is not None else {}
+        values = await load_with_timeout(page.load(view)) if page.load is not None else {}
         parts = _list_parts(page)
-        rendered = await asyncio.gather(*(self.live.first(owner, part, view) for owner, part in parts))
+        rendered = await asyncio.gather(*(self.live.render_initial(owner, part, view) for owner, part in parts))
         by_name = {part.name: html for (_, part), html in zip(parts, rendered, strict=True)}
         return html_reply(await self._frame.page(page, view, session, values, by_name))
 
@@ -221,8 +230,10 @@ class Site:
         """Returns the error as JSON for scripts, and as a page or a sign-in redirect for navigation."""
         head = incoming.head
         if head.method not in {"GET", "HEAD"} or head.raw_path == LIVE:
-            message = " ".join(filter(None, map(sentence, (error.message, error.hint))))
-            return failed(incoming, error, json.dumps({"message": message, "code": error.code}), "application/json")
+            message = " ".join(filter(None, map(format_sentence, (error.message, error.hint))))
+            return build_error_reply(
+                incoming, error, json.dumps({"message": message, "code": error.code}), "application/json"
+            )
         if isinstance(error, Unauthenticated):
             url = f"{head.raw_path}?{head.raw_query}".removesuffix("?")
             return Reply(status=303, headers={"Location": with_query(SIGN_IN, next=url if url != ROOT else "")})
@@ -233,7 +244,7 @@ class Site:
             else None
         )
         title = problem_of(error, "", for_operator=True)["title"]
-        return failed(incoming, error, await self._frame.error(error, title, viewer))
+        return build_error_reply(incoming, error, await self._frame.error(error, title, viewer))
 
 
 def _list_parts(page: Page) -> list[tuple[Page, Part]]:

@@ -60,7 +60,7 @@ PUT_OBJECT = Access(roles=RUNNING, effect=Effect.WRITE)
 SET_POLICY = Access(roles=RUNNING, effect=Effect.POLICY)
 
 
-def denied(role: Role, what: str, roles: frozenset[Role]) -> PermissionDenied:
+def make_role_error(role: Role, what: str, roles: frozenset[Role]) -> PermissionDenied:
     """Returns a PermissionDenied error whose hint names the roles that are allowed."""
     names = " or ".join(role_name(allowed) for allowed in sorted(roles, reverse=True))
     return PermissionDenied(

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from dwd.api.plugins.access import ADMINS, PREFIX, Access, denied
+from dwd.api.plugins.access import ADMINS, PREFIX, Access, make_role_error
 from dwd.api.plugins.feature import Feature, JobSpec, Service
 from dwd.base.errors import InvariantViolation
 from dwd.base.settings.declaration import AnySetting
@@ -64,7 +64,7 @@ def require_method(role: Role, method: str) -> None:
     """Raises PermissionDenied unless an operator with this role may call the method."""
     roles = METHODS[method].roles
     if role not in roles:
-        raise denied(role, f"is not allowed to call {method.rpartition('/')[2]}", roles)
+        raise make_role_error(role, f"is not allowed to call {method.rpartition('/')[2]}", roles)
 
 
 def job_roles(kind: str) -> frozenset[Role]:

@@ -20,7 +20,7 @@ from dwd.meta.core.control.rows import ApiTokenRow, Standing, UserRow
 from dwd.meta.freshness import Freshness
 from dwd.meta.view import ControlView
 from dwd.net.http.proxies import Sender
-from dwd.net.keys.api_tokens import id_of, is_word_of
+from dwd.net.keys.api_tokens import id_of, matches_token_digest
 from dwd.net.pki.peers import Peer, PeerKind
 from dwd.objects.access.facts import RequestFacts
 from dwd.objects.access.rights import Rights
@@ -60,7 +60,7 @@ class ControlTokens:
         return row, user
 
     async def rights_of(self, user: str) -> Rights | None:
-        return await self._policies.of_user(self._view.iam(Entity.USER, user))
+        return await self._policies.build_user_rights(self._view.iam(Entity.USER, user))
 
 
 class Authenticator:
@@ -88,7 +88,7 @@ class Authenticator:
     async def identify(self, token: str, word: str, facts: RequestFacts, *, fresh: bool = True) -> Principal:
         """Returns the principal of a token id if `word` is its secret. Raises Unauthenticated or Unavailable."""
         row, user = await self._tokens.find(token, fresh=fresh)
-        row = require_in_force(word, row, user, self._clock.unix_ms())
+        row = require_valid_token(word, row, user, self._clock.unix_ms())
         caller = _build_caller(row, user, facts, await self._tokens.rights_of(row.user) if row.user else None)
         return Principal(peer=bearer_of(row), caller=caller, role=row.role, scopes=row.scopes)
 
@@ -112,9 +112,9 @@ def read_authorization(header: str) -> tuple[str, str]:
     return token, secret.strip()
 
 
-def require_in_force(word: str, row: ApiTokenRow | None, user: UserRow | None, now_ms: int) -> ApiTokenRow:
+def require_valid_token(word: str, row: ApiTokenRow | None, user: UserRow | None, now_ms: int) -> ApiTokenRow:
     """Returns the row if `word` is its secret and it is neither revoked nor expired. Raises Unauthenticated."""
-    if row is None or not is_word_of(word, row.digest):
+    if row is None or not matches_token_digest(word, row.digest):
         raise Unauthenticated(UNKNOWN_TOKEN, "the token is not known to this cluster")
     _require_enabled(row, user, now_ms)
     return row

@@ -31,10 +31,10 @@ OPERATION = Operation(
 def all_endpoints(invoker: AdminInvoker, added: Iterable[Endpoint], probes: Iterable[Endpoint]) -> tuple[Endpoint, ...]:
     """Returns all REST endpoints. It builds the schemas of all services, so call it in a thread."""
     endpoints = (*ENDPOINTS, *added, *admin_endpoints(invoker), *probes)
-    return (*endpoints, description(endpoints, VERSION, admin_tags()))
+    return (*endpoints, build_openapi_endpoint(endpoints, VERSION, admin_tags()))
 
 
-def description(endpoints: Iterable[Endpoint], version: str, tags: Mapping[str, str] = NO_TAGS) -> Endpoint:
+def build_openapi_endpoint(endpoints: Iterable[Endpoint], version: str, tags: Mapping[str, str] = NO_TAGS) -> Endpoint:
     """Returns the endpoint that serves the OpenAPI document. `tags` maps tags to their descriptions."""
     operations = [*(endpoint.operation for endpoint in endpoints), OPERATION]
 

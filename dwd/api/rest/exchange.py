@@ -26,12 +26,12 @@ from dwd.base.validation.json_read import Json, read_json
 from dwd.base.validation.rules import UTF8, length
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect, Request
-from dwd.objects.access.token_scopes import Need, reaches, require
+from dwd.objects.access.token_scopes import Need, covers_bucket, require
 from dwd.objects.ports import Objects
 from dwd.objects.s3protocol.signing import UNSIGNED_PAYLOAD
 from dwd.objects.values import Caller
 from dwd.runtime.budget import ByteBudget
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 if TYPE_CHECKING:
     from dwd.api.rest.core.models import RequestBody
@@ -101,18 +101,18 @@ class Exchange:
     def objects(self) -> Objects:
         return self.context.objects
 
-    def part(self, effect: Effect, key: str) -> AbstractAsyncContextManager[None]:
+    def authorize_batch_item(self, effect: Effect, key: str) -> AbstractAsyncContextManager[None]:
         """Returns a context that authorizes and audits the access to one blob of a batch."""
-        return self.context.middleware.passing(self.request.part(effect, self.head.bucket, key))
+        return self.context.middleware.wrap_request(self.request.create_subrequest(effect, self.head.bucket, key))
 
     def require(self, need: Need, bucket: str, start: str = "") -> None:
         """Raises PermissionDenied unless the caller's token allows it, see `dwd.objects.access.token_scopes`."""
         require(self.bearer.role, self.bearer.scopes, need, bucket, start)
 
-    def require_reach(self, need: Need, bucket: str) -> None:
+    def require_bucket_scope(self, need: Need, bucket: str) -> None:
         """Raises PermissionDenied unless the token covers part of the bucket. Keys must be checked separately."""
         require(self.bearer.role, (), need, bucket)
-        if not reaches(self.bearer.scopes, bucket):
+        if not covers_bucket(self.bearer.scopes, bucket):
             require(self.bearer.role, self.bearer.scopes, need, bucket)
 
     def require_user(self) -> None:
@@ -138,7 +138,7 @@ class Exchange:
             raise InvalidArgument("rest.media_type", f"unsupported content type {kind[:64]}", hint=f"send {JSON}")
         data = await self.body().read_all(bytes_max)
         reading = read_json(data or b"{}", bytes_max=bytes_max, depth_max=JSON_DEPTH_MAX, values_max=JSON_VALUES_MAX)
-        parsed = await in_turns(reading)
+        parsed = await run_in_steps(reading)
         if not isinstance(parsed, dict):
             raise InvalidArgument("rest.bad_body", "the body is not a JSON object")
         return parsed

@@ -40,11 +40,11 @@ def probes(health: Health) -> tuple[Endpoint, ...]:
         ),
         Endpoint(
             operation=_declare_probe("started", "Check whether this node has connected to its cluster"),
-            handle=_make_handler(health.started),
+            handle=_make_handler(health.check_startup),
         ),
         Endpoint(
             operation=_declare_probe("ready", "Check whether this node is ready for requests"),
-            handle=_make_handler(health.ready),
+            handle=_make_handler(health.check_readiness),
         ),
         Endpoint(
             operation=Operation(
@@ -77,7 +77,7 @@ def region_probes(
             "" if current is None else current.why_closed() or why_cut_off(current) or _explain_redirect(current)
         )
         region = CheckResult(name="region", reason=elsewhere or ("" if percent else _UPGRADED))
-        return _build_reply(HealthReport(results=(*health.ready().results, region)))
+        return _build_reply(HealthReport(results=(*health.check_readiness().results, region)))
 
     async def weigh(_exchange: Exchange) -> Reply:
         percent = await weight()
@@ -103,7 +103,7 @@ def _explain_redirect(federation: Federation) -> str:
     own = federation.own
     if own.seeding:
         return f"region {own.name} is not seeded yet; run `dwctl region seed` to watch progress"
-    if not own.successor or not (successor := federation.charter.numbered(own.successor)).takes_writes:
+    if not own.successor or not (successor := federation.charter.region_by_number(own.successor)).takes_writes:
         return ""
     return f"region {own.name} is a secondary; its clients go to region {successor.name}"
 

@@ -19,7 +19,7 @@ from dwd.base.errors import DeadlineExceeded
 from dwd.runtime.observability import increments
 from dwd.runtime.observability.exposition import Form, render
 from dwd.runtime.process_metrics import STANDARD
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 SENT_MAX = 4
 
@@ -70,7 +70,7 @@ class Scrapes:
                 if text is None or text.number <= stale or not text.pieces:
                     self._renders_started += 1
                     await increments.gather()
-                    pieces = await in_turns(render(form, gzip=gzip, by_bucket=by_bucket, also=STANDARD))
+                    pieces = await run_in_steps(render(form, gzip=gzip, by_bucket=by_bucket, also=STANDARD))
                     text = self._newest[form, gzip, by_bucket] = _Rendering(self._renders_started, pieces)
                 return text
         finally:

@@ -39,13 +39,13 @@ from dwd.base.slo.meter import SloMeter
 from dwd.base.slo.objectives import RequestClass
 from dwd.base.validation.rates import Rates
 from dwd.net.http.drain import drain
-from dwd.net.http.http import HttpLimits, HttpServer, can_be_kept, joined_headers, sender_of
+from dwd.net.http.http import HttpLimits, HttpServer, can_keep_alive, joined_headers, sender_of
 from dwd.net.http.limiter import ConnectionLimiter
 from dwd.net.http.listener import Listener
 from dwd.net.http.protocol import BUSY_RESPONSE
 from dwd.net.http.proxies import Sender
 from dwd.net.http.sockets import is_loopback
-from dwd.net.keys.api_tokens import id_in_header
+from dwd.net.keys.api_tokens import parse_bearer_token_id
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect, Interface, Request
 from dwd.objects.core.names import BUCKET_NAME, KEY
@@ -53,7 +53,7 @@ from dwd.objects.ports import Objects
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.observability import sampling
 from dwd.runtime.observability.refusals import Refusals
-from dwd.runtime.threads import started_pool
+from dwd.runtime.threads import start_thread_pool
 
 HASH_THREADS = 1
 STOP_SECONDS = 2.0
@@ -96,7 +96,7 @@ class RestServer:
             clock=clock,
             options=self._options,
             filling=ByteBudget(clock, self._options.filling_bytes_max, name="bodies being received"),
-            executor=started_pool(HASH_THREADS, "dwd-rest-hash"),
+            executor=start_thread_pool(HASH_THREADS, "dwd-rest-hash"),
             middleware=middleware or Middleware(),
         )
         self._id_prefix = secrets.token_hex(5)
@@ -125,7 +125,7 @@ class RestServer:
         self._http = HttpServer(self._serve, self._reject_malformed, _LIMITS, cancels=True)
         listener = Listener(
             self._limiter,
-            self._http.protocol,
+            self._http.create_protocol,
             host=options.host,
             port=options.port,
             clock=self._clock,
@@ -186,7 +186,7 @@ class RestServer:
         try:
             reply = await self._reply(ticket, headers, body)
             leaving = self._stopping or record.error == "rest.busy" or self.admission() is not Admission.OPEN
-            close = leaving or body.withheld or body.silent or not can_be_kept(request, headers)
+            close = leaving or body.awaits_continue or body.silent or not can_keep_alive(request, headers)
             record.status = reply.status
             return await send(
                 request, reply, record, close=close, idle_seconds=self._options.idle_seconds, id_header=ID_HEADER
@@ -195,7 +195,7 @@ class RestServer:
             self.requests.finish(ticket)
             self.clients.discard(record.request_id)
             seconds = self._clock.monotonic() - started
-            telemetry.finished(record, seconds, self._clock)
+            telemetry.record_request(record, seconds, self._clock)
             if record.operation in self._blob_operations:
                 record.bytes_in = body.received
                 count_request(self.meter, record, seconds - ticket.transfer.waited_seconds, _CLASSES)
@@ -331,8 +331,8 @@ class RestServer:
     ) -> Principal:
         """Authenticates and rate-limits the caller. Failed attempts count against the source address."""
         private = bool(sender.tls_version) or self._options.tls_proxy or is_loopback(sender.address)
-        request.credential = id_in_header(head.headers.get("authorization", ""))
-        await self._context.middleware.screen(request)
+        request.credential = parse_bearer_token_id(head.headers.get("authorization", ""))
+        await self._context.middleware.check_before_auth(request)
         try:
             principal = await self._authenticator.authenticate(
                 head,
@@ -350,8 +350,8 @@ class RestServer:
 
     def _enforce_rate(self, caller: str, request: Request) -> None:
         """Raises Busy rest.too_many_requests if the caller exceeds its rate limit."""
-        if error := self._rates.refusal(caller, self._clock.monotonic(), "rest.too_many_requests"):
-            telemetry.limited("rate")
+        if error := self._rates.take_or_refuse(caller, self._clock.monotonic(), "rest.too_many_requests"):
+            telemetry.count_rejection("rate")
             request.refused = True
             raise error
 
@@ -377,7 +377,7 @@ class RestServer:
         )
         response.force_close()
         record.status = reply.status
-        telemetry.finished(record, 0.0, self._clock)
+        telemetry.record_request(record, 0.0, self._clock)
         return response
 
     def _next_id(self) -> str:
@@ -386,7 +386,7 @@ class RestServer:
 
 
 def _build_overload_error() -> Busy:
-    telemetry.limited("requests")
+    telemetry.count_rejection("requests")
     return Busy("rest.busy", "this node has reached its limit of concurrent requests", hint="retry later")
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import structlog
 
-from dwd.api.s3.telemetry import ONLY_COUNTED, AccessRecord, exemplar_of
+from dwd.api.s3.telemetry import ONLY_COUNTED, AccessRecord, finish_trace
 from dwd.base.clock import Clock
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
@@ -33,14 +33,14 @@ _LIMITED = metrics.counter(
 _LOG = structlog.get_logger("dwd.rest")
 
 
-def limited(limit: str) -> None:
+def count_rejection(limit: str) -> None:
     _LIMITED.add(1, limit=limit)
 
 
-def finished(record: AccessRecord, seconds: float, clock: Clock) -> None:
+def record_request(record: AccessRecord, seconds: float, clock: Clock) -> None:
     """Records the request's metrics, and logs authentication failures, denials and server errors."""
     _REQUESTS.add(1, operation=record.operation, status=record.status)
-    _SECONDS.record(seconds, exemplar_of(record, "rest", seconds, clock), operation=record.operation)
+    _SECONDS.record(seconds, finish_trace(record, "rest", seconds, clock), operation=record.operation)
     if record.error and record.error not in ONLY_COUNTED and (record.status in {401, 403} or record.status >= 500):
         _LOG.info(
             "refused" if record.status < 500 else "failed",

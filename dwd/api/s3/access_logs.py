@@ -16,7 +16,15 @@ from datetime import UTC, datetime
 import structlog
 from aiohttp import web
 
-from dwd.api.s3.core.access_lines import KIND, Access, LogTarget, Touched, decode_target, line, operation_name
+from dwd.api.s3.core.access_lines import (
+    KIND,
+    Access,
+    LogTarget,
+    Touched,
+    decode_target,
+    format_access_line,
+    operation_name,
+)
 from dwd.api.s3.core.routing import Operation
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.telemetry import AccessRecord
@@ -57,7 +65,7 @@ _log = structlog.get_logger("dwd.gateway")
 
 
 class AccessLogs:
-    """Worker "gateway.access_logs". `note` is called for every request of a bucket."""
+    """Worker "gateway.access_logs". `record_request` is called for every request of a bucket."""
 
     name = "gateway.access_logs"
 
@@ -77,16 +85,16 @@ class AccessLogs:
         remaining = min(self._due.values()) - self._clock.monotonic() if self._due else self._keep_seconds
         return max(0.0, min(remaining, LOOK_SECONDS))
 
-    def is_wanted(self, bucket: str) -> bool:
+    def is_logged(self, bucket: str) -> bool:
         """Whether the bucket's requests are logged, as far as this node knows."""
         try:
             return bool(bucket) and bool(self._objects.known_document(bucket, KIND))
         except DwError:
             return False
 
-    def note(self, access: Access, touched: Sequence[Touched] = ()) -> Work[None]:
+    def record_request(self, access: Access, touched: Sequence[Touched] = ()) -> Work[None]:
         """Buffers a line for the request and for each other object it touched, if their buckets have logging on."""
-        logged = set(filter(self.is_wanted, {access.bucket, *(item.bucket for item in touched)}))
+        logged = set(filter(self.is_logged, {access.bucket, *(item.bucket for item in touched)}))
         if access.bucket in logged:
             self._buffer_access(access)
         brief = replace(access, request="", sent=0, referer="", agent="", host="")
@@ -99,9 +107,9 @@ class AccessLogs:
                 yield
 
     def _buffer_access(self, access: Access) -> None:
-        self.keep_line(access.bucket, line(access))
+        self.keep_line(access.bucket, format_access_line(access))
 
-    def hand_over(self, size: int) -> list[tuple[str, bytes]]:
+    def take_lines(self, size: int) -> list[tuple[str, bytes]]:
         """Removes and returns about `size` bytes of (bucket, line) pairs, for another process to deliver."""
         batch, target_bytes = list[tuple[str, bytes]](), self._kept - size
         for bucket, waiting in list(self._lines.items()):
@@ -181,7 +189,9 @@ def _pop_batch(waiting: deque[bytes]) -> list[bytes]:
     return batch
 
 
-def access_of(request: web.BaseRequest, record: AccessRecord, reply: Reply, seconds: float, unix_ms: int) -> Access:
+def build_access_entry(
+    request: web.BaseRequest, record: AccessRecord, reply: Reply, seconds: float, unix_ms: int
+) -> Access:
     """Builds the access log entry for a request."""
     head, facts = record.head, record.facts
     return Access(

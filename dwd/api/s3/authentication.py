@@ -25,7 +25,7 @@ from dwd.net.middleware.request import Request
 from dwd.objects.access.facts import RequestFacts
 from dwd.objects.authentication import Credential, Credentials
 from dwd.objects.iam.sessions import SESSION_PREFIX
-from dwd.objects.s3protocol.signing import ALGORITHM, UNSIGNED_PAYLOAD, SigningKeys, version_2_refusal
+from dwd.objects.s3protocol.signing import ALGORITHM, UNSIGNED_PAYLOAD, SigningKeys, sigv2_error
 from dwd.objects.values import Caller
 
 
@@ -62,7 +62,7 @@ class Authenticator:
         if is_query_signed(head):
             return await self._authenticate_v2(head, sender, now_ms, request)
         if not is_signed(head):
-            return await self.anonymous(head, sender, request)
+            return await self.admit_anonymous(head, sender, request)
         claim = read_claim(head, now_seconds=now_seconds, region=self._region)
         credential = await self._find_credential(claim.access_key, head.headers, request)
         key = self._keys.key(credential.secret, claim.date, claim.region)
@@ -87,9 +87,9 @@ class Authenticator:
             signing=ChunkSigning(key=key, stamp=claim.stamp, scope=claim.scope, seed=claim.signature),
         )
 
-    async def anonymous(self, head: RequestHead, sender: Sender, request: Request) -> Identity:
+    async def admit_anonymous(self, head: RequestHead, sender: Sender, request: Request) -> Identity:
         """Runs the middleware's checks and returns an anonymous identity."""
-        await self._middleware.screen(request)
+        await self._middleware.check_before_auth(request)
         caller = Caller(
             user="",
             access_key="",
@@ -143,11 +143,11 @@ class Authenticator:
         """Marks the request, because a check may still refuse version 2 for its bucket."""
         request.signature_v2 = True
         if not self._takes_version_2:
-            raise version_2_refusal()
+            raise sigv2_error()
 
     async def _find_credential(self, access_key: str, fields: Mapping[str, str], request: Request) -> Credential:
         request.credential, request.who = access_key[:128], ""
-        await self._middleware.screen(request)
+        await self._middleware.check_before_auth(request)
         if access_key.startswith(SESSION_PREFIX):
             credential = await self._credentials.find_session(access_key, fields.get("x-amz-security-token", ""))
         else:
@@ -160,7 +160,7 @@ class Authenticator:
             )
         if credential.session is not None:  # lockouts and grants of a key hold for its sessions too
             request.credential, request.notes = credential.caller.access_key, credential.session.describe(access_key)
-            await self._middleware.screen(request)
+            await self._middleware.check_before_auth(request)
         return credential
 
 

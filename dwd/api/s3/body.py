@@ -181,7 +181,7 @@ class UploadBody:
                     yield await self._read_piece(room if lease else min(room, self._waiting.size))
                 finally:
                     if lease:
-                        lease.give()
+                        lease.release()
             if self._hashing is not None:
                 await self._hashing
             self._verifier.update(memoryview(b""), await self._read_trailing_frames())
@@ -219,16 +219,16 @@ class UploadBody:
 
     async def _await_bytes(self, room: int) -> bool:
         """Waits for enough bytes to pass on, or for the end. Returns whether they are the fast start of a block."""
-        began, starts_block = self._filling.soon(0), not self._taken % BLOCK_BYTES
+        began, starts_block = self._filling.deadline_after(0), not self._taken % BLOCK_BYTES
         if self._filler is not None:
             await self._filler
             self._filler = None
         is_small = starts_block and HEAD_BYTES < room <= SMALL_UPLOAD_BYTES
-        lease = PARTIAL_BLOCKS.take_now(room) if is_small else None  # gathering a small block whole saves a task
+        lease = PARTIAL_BLOCKS.try_take(room) if is_small else None  # gathering a small block whole saves a task
         head_bytes = room if lease else HEAD_BYTES
         try:
             while True:
-                seconds, size = self._filling.soon(0) - began, self._waiting.size
+                seconds, size = self._filling.deadline_after(0) - began, self._waiting.size
                 is_fast = starts_block and seconds < self._step_seconds
                 if size >= min(room, head_bytes if is_fast else PIECE_BYTES):
                     return is_fast
@@ -236,13 +236,13 @@ class UploadBody:
                     return False
         finally:
             if lease:
-                lease.give()
+                lease.release()
 
     async def _reserve(self, room: int) -> Lease | None:
         """Leases memory for a buffer. If the body may be small, returns None instead of waiting. Raises Busy."""
         if (self._length or self._taken) <= SMALL_UPLOAD_BYTES:
-            return self._filling.take_now(room, line=self)
-        return await self._filling.take(room, deadline=self._filling.soon(self._seconds_for(room)), line=self)
+            return self._filling.try_take(room, line=self)
+        return await self._filling.take(room, deadline=self._filling.deadline_after(self._seconds_for(room)), line=self)
 
     async def _read_piece(self, size: int) -> memoryview:
         """Returns the next `size` bytes and starts to verify them. Returns fewer if the client slows down or ends."""
@@ -317,7 +317,7 @@ class UploadBody:
         return True
 
     def _verify(self, block: memoryview, events: list[Event]) -> asyncio.Future[None] | None:
-        if self._executor is None or self._verifier.idle or len(block) < OFFLOAD_BYTES:
+        if self._executor is None or self._verifier.checks_only_length or len(block) < OFFLOAD_BYTES:
             self._verifier.update(block, events)
             return None
         hashing = asyncio.get_running_loop().run_in_executor(self._executor, self._verifier.update, block, events)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from dwd.api.s3.core.cors import METHODS, CorsRule, allowing_headers, decode_rules
+from dwd.api.s3.core.cors import METHODS, CorsRule, build_cors_headers, decode_rules
 from dwd.api.s3.core.head import RequestHead
 from dwd.api.s3.exchange import Reply
 from dwd.base.errors import Corrupt, InvalidArgument, PermissionDenied, Unavailable
@@ -25,7 +25,7 @@ def preflight(objects: Objects, head: RequestHead) -> Reply:
             "s3.invalid_request",
             "Insufficient information. Origin and Access-Control-Request-Method headers are needed.",
         )
-    allowed = allowing_headers(_load_rules(objects, head.bucket), method, head.headers)
+    allowed = build_cors_headers(_load_rules(objects, head.bucket), method, head.headers)
     if allowed is None:
         raise PermissionDenied(
             "s3.cors_refused",
@@ -42,7 +42,7 @@ def with_cors(objects: Objects, reply: Reply, *, bucket: str, method: str, heade
         return reply
     requested_method = headers.get("access-control-request-method", method)
     rules = _try_load_rules(objects, bucket)
-    allowed = allowing_headers(rules, requested_method, headers)
+    allowed = build_cors_headers(rules, requested_method, headers)
     if allowed is not None and rules is _OPEN:
         allowed["Access-Control-Expose-Headers"] = ", ".join([*reply.headers, "Date", "x-amz-request-id"])
     return reply if allowed is None else replace(reply, headers={**allowed, **reply.headers})

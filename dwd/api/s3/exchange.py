@@ -27,7 +27,7 @@ from dwd.objects.ports import Objects
 from dwd.objects.values import Caller, ObjectInfo
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Buffer
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 if TYPE_CHECKING:
     from dwd.objects.iam.issuer import SessionIssuer
@@ -65,9 +65,9 @@ class Exchange:
         """The API for policies, ACLs and other access settings."""
         return self.objects.access
 
-    def part(self, effect: Effect, bucket: str, key: str, version: str) -> AbstractAsyncContextManager[None]:
+    def guard_object(self, effect: Effect, bucket: str, key: str, version: str) -> AbstractAsyncContextManager[None]:
         """Returns a context in which the middleware checks and audits access to one additional object."""
-        return self.middleware.passing(self.request.part(effect, bucket, key, version))
+        return self.middleware.wrap_request(self.request.create_subrequest(effect, bucket, key, version))
 
     def body(self, *, own_checksum: bool = True) -> UploadBody:
         """Returns the request body, which can be read only once.
@@ -91,12 +91,12 @@ class Exchange:
             step_seconds=self.options.step_seconds,
         )
 
-    async def document(
+    async def parse_body(
         self, read: Callable[[bytes], Work[Document]], bytes_max: int, *, own_checksum: bool = True
     ) -> Document:
         """Reads the whole body and parses it with `read`. Raises the errors of `body`, `read_all` and `read`."""
         data = await self.body(own_checksum=own_checksum).read_all(bytes_max)
-        return await in_turns(read(data))
+        return await run_in_steps(read(data))
 
     async def look(self, action: Action) -> ObjectInfo:
         """Authorizes `action` and returns the metadata of the requested object or version."""
@@ -110,11 +110,11 @@ class Exchange:
             deadline=self.deadline(),
         )
 
-    async def kept_document(self, kind: str) -> bytes:
+    async def read_document(self, kind: str) -> bytes:
         """Reads the bucket's configuration document of that kind, or b"" if there is none."""
         return await self.objects.document(self.caller, self.head.bucket, kind, deadline=self.deadline())
 
-    async def keep_document(self, kind: str, document: bytes) -> None:
+    async def store_document(self, kind: str, document: bytes) -> None:
         """Stores a configuration document for the bucket. An empty one deletes it."""
         await self.objects.set_document(self.caller, self.head.bucket, kind, document, deadline=self.deadline())
 

@@ -10,7 +10,7 @@ from dwd.api.s3.exchange import Reply
 from dwd.api.s3.telemetry import AccessRecord
 from dwd.base.errors import DwError
 from dwd.net.middleware.chain import BROKEN_OFF, Middleware
-from dwd.net.middleware.current import WRITING, serving
+from dwd.net.middleware.current import WRITING, bind_request
 from dwd.net.middleware.request import Effect, Interface, Request
 
 _OPERATIONS_BY_EFFECT = {
@@ -61,7 +61,7 @@ _S3, _LIST, _READ, _POLICY = Interface.S3, Effect.LIST, Effect.READ, Effect.POLI
 """A global is looked up faster than a member of an enum."""
 
 
-def request_of(head: RequestHead, operation: Operation, record: AccessRecord) -> Request:
+def build_middleware_request(head: RequestHead, operation: Operation, record: AccessRecord) -> Request:
     effect, query = EFFECTS[operation], head.query
     return Request(
         door=_S3,
@@ -88,7 +88,7 @@ async def run_request(middleware: Middleware, request: Request, work: Awaitable[
     try:
         try:
             if request.effect is _POLICY:
-                with serving(middleware, request):
+                with bind_request(middleware, request):
                     reply = await work
             else:
                 reply = await work
@@ -109,7 +109,7 @@ async def run_request(middleware: Middleware, request: Request, work: Awaitable[
             request.code = BROKEN_OFF
         if reply is not None and reply.stream is not None:
             await reply.stream.aclose()
-        if (masked_error := middleware.masked(request)) is not None:
+        if (masked_error := middleware.mask_auth_error(request)) is not None:
             raise masked_error from None
         raise
     finally:

@@ -85,10 +85,10 @@ async def open_object(request: ReadRequest, selection: Selection, conditions: Re
             raise
         # A condition that fails takes precedence over a range that cannot be satisfied.
         info = await _head_object(request, selection)
-        if conditions.judge(info) is ReadResult.NOT_MODIFIED:
+        if conditions.evaluate(info) is ReadResult.NOT_MODIFIED:
             return not_modified(info)
         raise
-    if conditions is not UNCONDITIONAL and conditions.judge(reader.info) is ReadResult.NOT_MODIFIED:
+    if conditions is not UNCONDITIONAL and conditions.evaluate(reader.info) is ReadResult.NOT_MODIFIED:
         return not_modified(reader.info)
     if byte_range is not None and selection.if_range and not _matches_if_range(selection.if_range, reader.info):
         raise Unavailable("gateway.object_changed", "The object changed while it was being opened.")

@@ -36,7 +36,7 @@ class OverloadQueue:
         self.is_overloaded: Callable[[], bool] = bool
 
     def applies(self, requests: int) -> bool:
-        """Returns whether a new request must queue in `turn`, given the number of requests in progress."""
+        """Returns whether a new request must queue in `hold_slot`, given the number of requests in progress."""
         if requests <= REQUESTS_MAX:
             return False
         now = self._clock.monotonic()
@@ -45,13 +45,13 @@ class OverloadQueue:
         return now < self._until
 
     @asynccontextmanager
-    async def turn(self, method: str) -> AsyncIterator[Lease | None]:
+    async def hold_slot(self, method: str) -> AsyncIterator[Lease | None]:
         """Waits for a slot and holds it until the context exits, unless the caller releases it sooner."""
         lease = None
         with suppress(Busy):
-            lease = await self._turns.take(1, deadline=self._turns.soon(WAIT_SECONDS), line=method)
+            lease = await self._turns.take(1, deadline=self._turns.deadline_after(WAIT_SECONDS), line=method)
         try:
             yield lease
         finally:
             if lease is not None:
-                lease.give()
+                lease.release()

@@ -18,7 +18,13 @@ from dwd.base.units import KIB, MIB
 from dwd.net.http.http import acknowledged_bytes
 from dwd.net.http.protocol import CLOSED, transfer_of
 from dwd.net.http.response import ResponseWriter
-from dwd.net.http.send_queue import UNSENT_BYTES_LOW, discard_on_close, room_bytes, unsent_bytes, wait_for_room
+from dwd.net.http.send_queue import (
+    UNSENT_BYTES_LOW,
+    discard_on_close,
+    estimate_writable_bytes,
+    unsent_bytes,
+    wait_for_room,
+)
 from dwd.objects.download_pace import FAST_BYTES_PER_SECOND, DownloadPace, current_pace
 from dwd.objects.s3protocol.ascii_headers import ascii_header
 from dwd.runtime.buffers import detach_views
@@ -95,7 +101,7 @@ async def _write_part(
         connection = _require_socket(request)
         if unsent_bytes(connection) >= UNSENT_BYTES_LOW:
             await _wait_for_client(request, idle_seconds, flush=True, unsent_max=UNSENT_BYTES_LOW)
-        pace.record(record.bytes_out - sent, transfer.waited_seconds - waited, room_bytes(connection))
+        pace.record(record.bytes_out - sent, transfer.waited_seconds - waited, estimate_writable_bytes(connection))
 
 
 async def _write_span(
@@ -217,7 +223,7 @@ def _describe_failure(error: TimeoutError | ConnectionError | DwError) -> str:
 
 def _abort_connection(request: web.BaseRequest, record: AccessRecord, reason: str) -> web.StreamResponse:
     record.error = reason
-    telemetry.aborted(record.request_id, reason)
+    telemetry.record_abort(record.request_id, reason)
     if request.transport is not None:
         request.transport.abort()
     return CLOSED

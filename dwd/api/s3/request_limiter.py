@@ -55,11 +55,11 @@ class Ticket:
         self.turn: Lease | None = None
         self.transfers = 0
 
-    def release_place(self) -> None:
+    def release_slot(self) -> None:
         if self.place is not None:
-            self.place.give()
+            self.place.release()
         if self.turn is not None:
-            self.turn.give()
+            self.turn.release()
 
     def count_moved_bytes(self) -> int:
         """Returns a counter that grows with what the client sends and receives."""
@@ -93,7 +93,7 @@ class RequestLimiter:
         connections.shed_slowest = self.shed_slowest
 
     @property
-    def working(self) -> int:
+    def slots_in_use(self) -> int:
         """The number of requests that hold a concurrency slot."""
         return self._small.used + self._large.used
 
@@ -110,12 +110,12 @@ class RequestLimiter:
             slots = self._large
         elif self._connections.busy > self._crowded_from and line in _DOWNLOAD_LINES and not self.shed_slowest():
             return False
-        ticket.place = slots.take_now(1)
+        ticket.place = slots.try_take(1)
         if ticket.place is None:
             is_full = self.transfers >= self._limits.transfers
             seconds = min(self._queue_seconds, FULL_QUEUE_SECONDS) if is_full else self._queue_seconds
             try:
-                ticket.place = await slots.take(1, deadline=slots.soon(seconds), line=line)
+                ticket.place = await slots.take(1, deadline=slots.deadline_after(seconds), line=line)
             except Busy:
                 return False
             if ticket.request.transport is None:  # the client gave up, and may have sent something newer since
@@ -132,7 +132,7 @@ class RequestLimiter:
         if ticket is None or ticket.transfers:
             return True
         if self._add_transfers(ticket, 1 + len(reply.body) // TRANSFER_BYTES):
-            ticket.release_place()
+            ticket.release_slot()
             return True
         if reply.stream is not None:
             await reply.stream.aclose()
@@ -140,7 +140,7 @@ class RequestLimiter:
 
     def finish(self, ticket: Ticket) -> None:
         """Releases all that the request holds. A second call changes nothing."""
-        ticket.release_place()
+        ticket.release_slot()
         self.admitted.pop(ticket.record.request_id, None)
         self.transfers -= ticket.transfers
         ticket.transfers = 0
@@ -179,7 +179,7 @@ class RequestLimiter:
             if ticket.transfer.waited_seconds < SLOW_SECONDS:
                 self._watch(ticket)
             else:
-                ticket.release_place()
+                ticket.release_slot()
                 self._slow[ticket] = RateCredit(ticket.count_moved_bytes())
 
     def _rank_slow_clients(self) -> None:
@@ -189,7 +189,7 @@ class RequestLimiter:
         self._ranked_at = now
         for ticket, credit in self._slow.items():
             waited_seconds = ticket.transfer.waited_seconds
-            if credit.may_be_spent(waited_seconds):
+            if credit.may_be_exhausted(waited_seconds):
                 credit.update(ticket.count_moved_bytes(), waited_seconds, rate)
         stalled = (ticket for ticket, credit in self._slow.items() if credit.seconds < 0)
         self._stalled = dict.fromkeys(sorted(stalled, key=lambda ticket: self._slow[ticket].seconds))

@@ -21,11 +21,11 @@ from itertools import chain
 from aiohttp import web
 
 from dwd.api.s3 import native_crc64, telemetry
-from dwd.api.s3.access_logs import AccessLogs, access_of
+from dwd.api.s3.access_logs import AccessLogs, build_access_entry
 from dwd.api.s3.authentication import Authenticator, Identity
 from dwd.api.s3.body import BodySource
 from dwd.api.s3.core.head import RequestHead, check_headers, parse_head, website_head
-from dwd.api.s3.core.object_headers import check_offered
+from dwd.api.s3.core.object_headers import reject_unsupported_headers
 from dwd.api.s3.core.query_headers import with_query_headers
 from dwd.api.s3.core.routing import Operation, route
 from dwd.api.s3.cross_origin import preflight, with_cors
@@ -33,7 +33,7 @@ from dwd.api.s3.error_replies import error_reply
 from dwd.api.s3.errors import error_document, s3_error
 from dwd.api.s3.exchange import XML_TYPE, Exchange, LoadIssuer, Reply
 from dwd.api.s3.main_server import MainServer, OtherRegions
-from dwd.api.s3.middleware import request_of, run_request
+from dwd.api.s3.middleware import build_middleware_request, run_request
 from dwd.api.s3.minio.endpoints import ENDPOINT_OPERATION, answer_endpoint, is_minio_endpoint
 from dwd.api.s3.minio.keys import require_unambiguous, resolve_target
 from dwd.api.s3.minio.listing_metadata import wants_metadata
@@ -45,7 +45,7 @@ from dwd.api.s3.redirects import redirection
 from dwd.api.s3.reply_writer import send
 from dwd.api.s3.request_limiter import RequestLimiter, Ticket
 from dwd.api.s3.socket_body import SocketBody
-from dwd.api.s3.sockets import s3_sockets
+from dwd.api.s3.sockets import open_s3_sockets
 from dwd.api.s3.telemetry import S3_CLASSES, AccessRecord, count_request
 from dwd.base.admission import Admission
 from dwd.base.clock import Clock
@@ -53,7 +53,7 @@ from dwd.base.errors import Busy, DwError, InvalidArgument, Unavailable
 from dwd.base.slo.meter import SloMeter
 from dwd.base.validation.rates import Rates
 from dwd.net.http.drain import drain
-from dwd.net.http.http import HttpLimits, HttpServer, can_be_kept, joined_headers, sender_of
+from dwd.net.http.http import HttpLimits, HttpServer, can_keep_alive, joined_headers, sender_of
 from dwd.net.http.limiter import ConnectionLimiter, grouped
 from dwd.net.http.listener import Listener
 from dwd.net.middleware.chain import Middleware
@@ -65,8 +65,8 @@ from dwd.runtime.budget import ByteBudget
 from dwd.runtime.observability import sampling
 from dwd.runtime.observability.health import Health
 from dwd.runtime.observability.refusals import Refusals
-from dwd.runtime.threads import started_pool
-from dwd.runtime.turns import in_turns
+from dwd.runtime.threads import start_thread_pool
+from dwd.runtime.turns import run_in_steps
 
 HASH_THREADS = 2
 LAST_LOGS_SECONDS = 2.0
@@ -95,7 +95,7 @@ class S3Server:
         self._middleware = middleware or Middleware()
         self._authenticator = Authenticator(credentials, clock, self._options, self._middleware)
         self._filling = ByteBudget(clock, self._options.filling_bytes_max, name="bodies being received")
-        self._executor = started_pool(HASH_THREADS, "dwd-gateway-hash")
+        self._executor = start_thread_pool(HASH_THREADS, "dwd-gateway-hash")
         self._id_prefix = secrets.token_hex(5).upper()
         self._served = 0
         self._limiter = ConnectionLimiter("s3", self._options.gate, clock)
@@ -134,7 +134,7 @@ class S3Server:
 
     async def start(self) -> int:
         """Starts listening and returns the bound port. Raises Unavailable gateway.cannot_listen."""
-        sockets = await s3_sockets(self._options)
+        sockets = await open_s3_sockets(self._options)
         _ = self.start_on(sockets)
         return int(sockets[0].getsockname()[1])
 
@@ -150,7 +150,7 @@ class S3Server:
         self._http = HttpServer(self._serve_request, self._reject_malformed, limits)
         listener = Listener(
             self._limiter,
-            self._http.protocol,
+            self._http.create_protocol,
             clock=self._clock,
             tls=options.tls,
             plain_too=options.plain_too,
@@ -191,33 +191,35 @@ class S3Server:
         try:
             if not await self.requests.admit(ticket, headers, record.method):
                 reply = self._refuse(_shed(record), request.raw_path, record)
-            elif self.queue.applies(self.requests.working) and self.admission() is Admission.OPEN:
+            elif self.queue.applies(self.requests.slots_in_use) and self.admission() is Admission.OPEN:
                 reply = await self._queue_and_reply(ticket, headers, body)
             else:
                 reply = await self._build_reply(request, headers, body, record)
             if "origin" in headers:
                 reply = with_cors(self._objects, reply, bucket=record.bucket, method=request.method, headers=headers)
             keep_alive = self.keeps_connections and not record.is_shed and self.admission() is Admission.OPEN
-            close = not keep_alive or body.withheld or body.silent or not can_be_kept(request, headers)
+            close = not keep_alive or body.awaits_continue or body.silent or not can_keep_alive(request, headers)
             record.status = reply.status
             return await send(request, reply, record, close=close, idle_seconds=self._options.idle_seconds)
         finally:
             try:
                 record.bytes_in = body.received
                 seconds, waited = self._clock.monotonic() - started, ticket.transfer.waited_seconds
-                telemetry.finished(record, seconds, self._clock, log=self._options.access_log, waited_seconds=waited)
+                telemetry.record_request(
+                    record, seconds, self._clock, log=self._options.access_log, waited_seconds=waited
+                )
                 is_probe = not record.bucket and request.raw_path == "/" and "authorization" not in headers
                 if not is_probe and record.operation != ENDPOINT_OPERATION:
                     count_request(self.meter, record, seconds - waited, S3_CLASSES)
-                if reply.touched or self.logs.is_wanted(record.bucket):
-                    access = access_of(request, record, reply, seconds, self._clock.unix_ms())
-                    await in_turns(self.logs.note(access, reply.touched))
+                if reply.touched or self.logs.is_logged(record.bucket):
+                    access = build_access_entry(request, record, reply, seconds, self._clock.unix_ms())
+                    await run_in_steps(self.logs.record_request(access, reply.touched))
             finally:
                 self.requests.finish(ticket)
 
     async def _queue_and_reply(self, ticket: Ticket, headers: dict[str, str], body: SocketBody) -> Reply:
         request, record = ticket.request, ticket.record
-        async with self.queue.turn("large" if ticket.transfers else request.method) as ticket.turn:
+        async with self.queue.hold_slot("large" if ticket.transfers else request.method) as ticket.turn:
             if request.transport is None:  # the client gave up, and may have sent something newer since
                 return self._refuse(_shed(record), request.raw_path, record)
             return await self._build_reply(request, headers, body, record)
@@ -266,7 +268,7 @@ class S3Server:
             return await self._admit_reply(await self._main_server.carry_out(target, headers, body, record), record)
         if operation is Operation.PREFLIGHT:
             return preflight(self._objects, head)
-        request = request_of(head, operation, record)
+        request = build_middleware_request(head, operation, record)
         identity: Identity | None = None
         if self._main_server is not None:
             with suppress(DwError):  # the daemon refuses it, and so counts and records it at once
@@ -286,7 +288,9 @@ class S3Server:
         request: Request,
         identity: Identity | None,
     ) -> Reply:
-        identify = self._authenticator.anonymous if operation is Operation.STS else self._authenticator.authenticate
+        identify = (
+            self._authenticator.admit_anonymous if operation is Operation.STS else self._authenticator.authenticate
+        )
         identity = identity or await identify(head, record.sender, request)
         record.caller, record.facts = identity.caller.user, identity.caller.facts
         if self._rates is not None:
@@ -300,7 +304,7 @@ class S3Server:
         if head.key:
             KEY.check(head.key)
         check_headers(head.headers)
-        check_offered(head.headers)
+        reject_unsupported_headers(head.headers)
         check_options(head, operation)
         if operation is not Operation.POST_OBJECT and operation is not Operation.STS:  # their form names the sender
             await self._middleware.admit(request)
@@ -339,8 +343,10 @@ class S3Server:
 
     async def keep_rate(self, caller: str) -> None:
         """Enforces the rate limit, raising Busy. It runs after authentication, so nobody can use up another's rate."""
-        if self._rates is not None and (error := self._rates.refusal(caller, self._clock.monotonic(), "s3.slow_down")):
-            telemetry.limited()
+        if self._rates is not None and (
+            error := self._rates.take_or_refuse(caller, self._clock.monotonic(), "s3.slow_down")
+        ):
+            telemetry.count_rate_limited()
             raise error
 
     def _refuse(self, error: DwError, target: str, record: AccessRecord) -> Reply:
@@ -359,7 +365,7 @@ class S3Server:
         )
         response.force_close()
         record.status = reply.status
-        telemetry.finished(record, 0.0, self._clock, log=self._options.access_log)
+        telemetry.record_request(record, 0.0, self._clock, log=self._options.access_log)
         return response
 
     def _build_overload_response(self) -> bytes:
@@ -379,7 +385,7 @@ class S3Server:
 
 def _shed(record: AccessRecord) -> Busy:
     """Counts a request that the node has no room for, and returns its error."""
-    telemetry.shed()
+    telemetry.count_shed()
     record.is_shed = True
     return Busy("s3.slow_down", "Please reduce your request rate.")
 

@@ -34,7 +34,7 @@ class SocketBody:
         """Whether the client timed out in the middle of the body."""
 
     @property
-    def withheld(self) -> bool:
+    def awaits_continue(self) -> bool:
         """Whether the client is still waiting for `100 Continue` before it sends the body."""
         return self._expects_continue
 

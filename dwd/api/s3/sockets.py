@@ -6,13 +6,13 @@ import socket
 
 from dwd.api.s3.options import GatewayOptions
 from dwd.base.errors import Unavailable
-from dwd.net.http.sockets import listening_sockets
+from dwd.net.http.sockets import open_listening_sockets
 
 
-async def s3_sockets(options: GatewayOptions, *, copies: int = 1) -> list[socket.socket]:
+async def open_s3_sockets(options: GatewayOptions, *, copies: int = 1) -> list[socket.socket]:
     """Opens the listening sockets. Raises Unavailable gateway.cannot_listen."""
     try:
-        return await listening_sockets(options.host, options.port, options.backlog, copies=copies)
+        return await open_listening_sockets(options.host, options.port, options.backlog, copies=copies)
     except OSError as error:
         raise Unavailable(
             "gateway.cannot_listen",

@@ -128,15 +128,15 @@ class AccessRecord:
     """Set while the request is traced."""
 
 
-def shed() -> None:
+def count_shed() -> None:
     _SHED.add(1)
 
 
-def limited() -> None:
+def count_rate_limited() -> None:
     _LIMITED.add(1)
 
 
-def aborted(request_id: str, reason: str) -> None:
+def record_abort(request_id: str, reason: str) -> None:
     _ABORTED.add(1)
     _LOG.info("response aborted", request_id=request_id, reason=reason)
 
@@ -146,7 +146,7 @@ def failed(request_id: str, error: BaseException) -> None:
     _LOG.error("request failed", request_id=request_id, exc_info=error)
 
 
-def exemplar_of(record: AccessRecord, interface: str, seconds: float, clock: Clock) -> Exemplar | None:
+def finish_trace(record: AccessRecord, interface: str, seconds: float, clock: Clock) -> Exemplar | None:
     """Ends the request's trace. While tracing is on, only requests whose traces are kept become exemplars."""
     if record.trace is None:
         return Exemplar(seconds, clock.unix_ms(), record.request_id, "")
@@ -171,13 +171,15 @@ def exemplar_of(record: AccessRecord, interface: str, seconds: float, clock: Clo
     return Exemplar(seconds, clock.unix_ms(), record.request_id, trace_id) if trace_id else None
 
 
-def finished(record: AccessRecord, seconds: float, clock: Clock, *, log: bool, waited_seconds: float = 0.0) -> None:
+def record_request(
+    record: AccessRecord, seconds: float, clock: Clock, *, log: bool, waited_seconds: float = 0.0
+) -> None:
     """Records a finished request's metrics and trace, and logs it if needed."""
     _REQUESTS.add(1, operation=record.operation, status=record.status)
-    _SECONDS.record(seconds, exemplar_of(record, "gateway", seconds, clock), operation=record.operation)
+    _SECONDS.record(seconds, finish_trace(record, "gateway", seconds, clock), operation=record.operation)
     _WORK_SECONDS.record(max(0.0, seconds - waited_seconds), operation=record.operation)
     if record.bucket:
-        BUCKETS.review(clock.monotonic())
+        BUCKETS.rerank_if_due(clock.monotonic())
         _count_for_bucket(record, seconds)
     if record.bytes_in:
         _BYTES_IN.add(record.bytes_in)
@@ -209,7 +211,7 @@ def count_request(meter: SloMeter, record: AccessRecord, seconds: float, classes
     elif 0 < status < 400 or status in ANSWERS:
         abandoned = status < 400 and record.error
         kind = None if abandoned else classes.get(record.operation)
-        meter.served(record.bucket, record.operation, kind, record.bytes_in + record.bytes_out, seconds)
+        meter.record_success(record.bucket, record.operation, kind, record.bytes_in + record.bytes_out, seconds)
     elif status >= 500 and status != NOT_OFFERED and not _is_rate_limited(record):
         meter.failed(record.bucket, record.error)
 
@@ -217,7 +219,7 @@ def count_request(meter: SloMeter, record: AccessRecord, seconds: float, classes
 def _count_for_bucket(record: AccessRecord, seconds: float) -> None:
     """Records per-bucket metrics. A name becomes a label only after a success proves that the bucket exists."""
     outcome = "ok" if 200 <= record.status < 400 else "failed" if record.status >= 500 else "refused"
-    bucket = BUCKETS.label(record.bucket, 1 if outcome == "ok" or BUCKETS.knows(record.bucket) else 0)
+    bucket = BUCKETS.label(record.bucket, 1 if outcome == "ok" or BUCKETS.is_tracked(record.bucket) else 0)
     _BUCKET_REQUESTS.add(1, bucket=bucket, outcome=outcome)
     _BUCKET_SECONDS.record(seconds, bucket=bucket)
     if record.bytes_in:

@@ -11,7 +11,7 @@ from typing import Any
 from dwd.base import user_files
 from dwd.base.cluster_file.problems import PROBLEMS_MAX, REFERENCE_HINT, SECRET, KeyPath, suggest
 from dwd.base.cluster_file.transfer import CONTENT_BYTES_MAX, pack_content
-from dwd.base.cluster_file.yaml_text import invalid_at, parse_documents
+from dwd.base.cluster_file.yaml_text import build_config_error, parse_documents
 from dwd.base.errors import InvalidArgument
 
 _SUFFIXES = (".yaml", ".yml", ".json")
@@ -29,16 +29,20 @@ class ClusterFiles:
         """Adds a file's entries. Raises InvalidArgument, also for an empty file, which a failed command may leave."""
         name, text = read_source(source)
         if not text.strip():
-            raise invalid_at(name, "the file is empty", "restore or remove it; `dwctl export` prints a cluster file")
+            raise build_config_error(
+                name, "the file is empty", "restore or remove it; `dwctl export` prints a cluster file"
+            )
         for document, lines in parse_documents(text, name):
             if not isinstance(document, dict):
-                raise invalid_at(f"{name}:{lines[()]}", "expected sections", "begin with a line such as `buckets:`")
+                raise build_config_error(
+                    f"{name}:{lines[()]}", "expected sections", "begin with a line such as `buckets:`"
+                )
             for section, entries in document.items():
                 for entry in entries if isinstance(entries, dict) else ():
                     if entry in self.sections.get(section, ()):
                         line = lines.get((section, entry)) or lines.get((section,), lines[()])
                         message = f"{section}.{entry} is also at {self.locate((section, entry))}"
-                        raise invalid_at(f"{name}:{line}", message, "keep only one")
+                        raise build_config_error(f"{name}:{line}", message, "keep only one")
             self.places.update((path, (name, line)) for path, line in lines.items())
             if document.pop("schema_version", 1) != 1:
                 raise self._build_error(("schema_version",), "only version 1 is supported", "upgrade dwctl")
@@ -101,7 +105,7 @@ class ClusterFiles:
             raise self._build_error(path, f"cannot read {file}: {error.strerror}", hint) from None
 
     def _build_error(self, path: KeyPath, message: str, hint: str) -> InvalidArgument:
-        return invalid_at(self.locate(path), f"{'.'.join(path)[:200]}: {message}", hint)
+        return build_config_error(self.locate(path), f"{'.'.join(path)[:200]}: {message}", hint)
 
 
 def read_files(sources: Iterable[user_files.Source]) -> ClusterFiles:
@@ -113,7 +117,9 @@ def read_files(sources: Iterable[user_files.Source]) -> ClusterFiles:
         is_folder = source != user_files.STANDARD_INPUT and Path(source).is_dir()
         members: list[user_files.Source] = [*_list_folder(Path(source))] if is_folder else [source]
         if not members:
-            raise invalid_at(str(source), "the folder has no cluster files", f"use the endings {', '.join(_SUFFIXES)}")
+            raise build_config_error(
+                str(source), "the folder has no cluster files", f"use the endings {', '.join(_SUFFIXES)}"
+            )
         for member in members:
             files.add_file(member)
     if not files.places:
@@ -127,7 +133,7 @@ def read_source(source: user_files.Source) -> tuple[str, str]:
     try:
         return name, user_files.read_text(source, bytes_max=4 * CONTENT_BYTES_MAX)
     except OSError as error:
-        raise invalid_at(name, str(error.strerror), "check the path and the file") from None
+        raise build_config_error(name, str(error.strerror), "check the path and the file") from None
 
 
 def _list_folder(folder: Path) -> Iterator[Path]:

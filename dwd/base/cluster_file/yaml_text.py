@@ -41,11 +41,11 @@ def parse_documents(text: str, source: str) -> Iterator[tuple[Any, Lines]]:
         for number, content in list(enumerate(text.split("\n"), start=1))[max(0, line - 2) : line]:
             if "\t" in content or "\xa0" in content:
                 message = "invalid YAML: the line has a tab or a no-break space"
-                raise invalid_at(f"{source}:{number}", message, "use ordinary spaces") from None
-        raise invalid_at(f"{source}:{line}", f"invalid YAML: {error.problem}{begun}", _SYNTAX_HINT) from None
+                raise build_config_error(f"{source}:{number}", message, "use ordinary spaces") from None
+        raise build_config_error(f"{source}:{line}", f"invalid YAML: {error.problem}{begun}", _SYNTAX_HINT) from None
     except yaml.reader.ReaderError as error:
         line = text.encode()[: error.position].count(b"\n") + 1
-        raise invalid_at(f"{source}:{line}", "the line has a control character", "remove it") from None
+        raise build_config_error(f"{source}:{line}", "the line has a control character", "remove it") from None
 
 
 def format_yaml(document: object, *, ascii_only: bool = False) -> str:
@@ -64,7 +64,7 @@ def format_yaml(document: object, *, ascii_only: bool = False) -> str:
     return yaml.dump(document, Dumper=Dumper, sort_keys=False, allow_unicode=not ascii_only, width=120)
 
 
-def invalid_at(place: str, message: str, hint: str) -> InvalidArgument:
+def build_config_error(place: str, message: str, hint: str) -> InvalidArgument:
     return InvalidArgument("config.invalid", f"{place}: {message}", hint=hint)
 
 
@@ -136,7 +136,7 @@ class _Builder:
         return json.loads(text)
 
     def _build_error(self, event: Any, message: str, hint: str) -> InvalidArgument:
-        return invalid_at(f"{self._source}:{event.start_mark.line + 1}", message, hint)
+        return build_config_error(f"{self._source}:{event.start_mark.line + 1}", message, hint)
 
 
 def _join_surrogates(text: str) -> str:

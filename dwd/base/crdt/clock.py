@@ -4,7 +4,7 @@
 
 A dot is a timestamp that no other region can make. So dots order all writes, by time and then by region, and name
 versions in every region alike. A vector is the newest dot of each region, sorted by region. No region has the
-number 0: that entry says up to which write the key was deleted (`dwd.base.crdt.resolutions.before_deletion`).
+number 0: that entry says up to which write the key was deleted (`dwd.base.crdt.resolutions.mark_for_deletion`).
 
 Invariant: a dot is above every dot that its maker had made or merged. So a write wins over all that it has seen, even
 where its region's clock is behind.
@@ -58,7 +58,7 @@ def covers(vector: Vector, dot: Stamp) -> bool:
     return any(region_of(entry) == region_of(dot) and entry >= dot for entry in vector)
 
 
-def require_in_time(dot: Stamp, now: Stamp) -> None:
+def check_clock_skew(dot: Stamp, now: Stamp) -> None:
     """Raises Unavailable geo.clock_ahead for a dot too far ahead, which would advance this region's logical clock."""
     ahead_ms = stamp_ms(dot) - stamp_ms(now)
     if ahead_ms > SKEW_MS_MAX:

@@ -55,14 +55,14 @@ class Register:
     """In the tombstone of a conflict record, the write that a region needs before it drops the record."""
 
     @property
-    def dated(self) -> Stamp:
+    def client_dot(self) -> Stamp:
         """The dot of the client write: this register's own, or for a resolution that of the winner it replaced."""
         return self.dot if self.ruling is None else self.ruling.winner
 
     @property
     def rank(self) -> tuple[Stamp, Stamp]:
         """The order among competing writes. A resolution ranks just above its winner, and below later client writes."""
-        return self.dated, self.dot
+        return self.client_dot, self.dot
 
     @property
     def is_unvoted(self) -> bool:

@@ -19,10 +19,12 @@ _DELETIONS = RegionId(0)
 """The entry of a vector that holds the time of the newest deleted write. Earlier releases pass it on like any other."""
 
 
-def overrule(current: Register, dot: Stamp, *, restored: Register | None = None, deleted: bool = False) -> Register:
+def build_resolution(
+    current: Register, dot: Stamp, *, restored: Register | None = None, deleted: bool = False
+) -> Register:
     """Returns a resolution that replaces `current`. It counts as the write `restored`, or else as the winner."""
     origin, resolution = (
-        current.dated if restored is None else origin_of(restored),
+        current.client_dot if restored is None else origin_of(restored),
         overwrite(current, dot, deleted=deleted),
     )
     return replace(
@@ -33,10 +35,10 @@ def overrule(current: Register, dot: Stamp, *, restored: Register | None = None,
 def expire(current: Register, dot: Stamp) -> Register:
     """Returns a tombstone that has seen `current` as a client's would, but loses against every younger write."""
     tombstone = overwrite(current, dot, deleted=True)
-    return replace(tombstone, ruling=Ruling(winner=current.dated, seen=tombstone.vector, origin=dot))
+    return replace(tombstone, ruling=Ruling(winner=current.client_dot, seen=tombstone.vector, origin=dot))
 
 
-def before_deletion(current: Register) -> Register:
+def mark_for_deletion(current: Register) -> Register:
     """Marks the vector of a write that is about to be deleted. Its tombstone and all later writes inherit the mark."""
     return replace(current, vector=vector_of((*current.vector, dot_at(current.dot, _DELETIONS))))
 
@@ -46,7 +48,7 @@ def follows_deletion(register: Register, dot: Stamp) -> bool:
     return has_seen(register, dot) and has_seen(register, dot_at(dot, _DELETIONS))
 
 
-def trace_of(deletion: Register, winner: Register) -> Register | None:
+def build_deletion_trace(deletion: Register, winner: Register) -> Register | None:
     """Returns the tombstone to keep for a losing deletion, or None if the winner had seen all that the deletion had."""
     seen = _get_ruling(deletion).seen
     if all(has_seen(winner, dot) for dot in seen):
@@ -59,19 +61,19 @@ def has_seen(register: Register, dot: Stamp) -> bool:
     return covers(_get_ruling(register).seen, dot)
 
 
-def restores(register: Register) -> bool:
+def holds_restored_version(register: Register) -> bool:
     """Returns whether the register holds a conflicting version instead of the winner."""
-    return not register.deleted and origin_of(register) != register.dated
+    return not register.deleted and origin_of(register) != register.client_dot
 
 
-def puts_aside(ruling: Register, current: Register) -> bool:
+def replaces_client_write(ruling: Register, current: Register) -> bool:
     """Returns whether the resolution `ruling` replaces `current` with a different client write."""
-    return not ruling.deleted and ruling.dated == current.dated and origin_of(ruling) != origin_of(current)
+    return not ruling.deleted and ruling.client_dot == current.client_dot and origin_of(ruling) != origin_of(current)
 
 
-def missed_edits(ruling: Register, winner: Register) -> bool:
+def has_missed_edits(ruling: Register, winner: Register) -> bool:
     """Returns whether a strategy replaced this winner without having seen all edits of its tags and access."""
-    replaces = not ruling.deleted and ruling.dated == winner.dated
+    replaces = not ruling.deleted and ruling.client_dot == winner.client_dot
     return replaces and not all(covers(ruling.vector, dot) for dot in winner.notes.seen)
 
 
@@ -82,7 +84,7 @@ def origin_of(register: Register) -> Stamp:
 
 def is_overtaken(loser: Register, current: Register) -> bool:
     """Returns whether a client wrote or deleted the key after it had seen a side of the conflict."""
-    return any(has_seen(current, dot) for dot in (loser.lost_to, loser.dated, origin_of(loser)))
+    return any(has_seen(current, dot) for dot in (loser.lost_to, loser.client_dot, origin_of(loser)))
 
 
 def _get_ruling(register: Register) -> Ruling:

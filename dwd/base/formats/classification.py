@@ -51,7 +51,7 @@ class Label:
     tag: tuple[str, str] | None = None
 
     @property
-    def words(self) -> str:
+    def description(self) -> str:
         under = f" under {self.prefix!r}" if self.prefix else ""
         return f"class {self.data_class}{under}" + (f" for tag {'='.join(self.tag)}" if self.tag else "")
 
@@ -88,15 +88,15 @@ class Classification:
     holds: tuple[Hold, ...] = ()
 
     @property
-    def keeps(self) -> bool:
+    def has_retention_or_hold(self) -> bool:
         """Whether any retention or legal hold is set."""
         return bool(self.retentions or self.holds)
 
-    def of(self, key: str, tags: Mapping[str, str]) -> Classes:
+    def classes_of(self, key: str, tags: Mapping[str, str]) -> Classes:
         """Returns the classes of an object, or an empty set if it is unclassified."""
         return frozenset(label.data_class for label in self.labels if label.matches(key, tags))
 
-    def possible(self, key: str | None = None) -> Classes:
+    def possible_classes(self, key: str | None = None) -> Classes:
         """Returns the classes that an object at `key` may have, whatever its tags; without a key, any object."""
         return frozenset(label.data_class for label in self.labels if key is None or key.startswith(label.prefix))
 
@@ -107,7 +107,7 @@ class Classification:
         )
         return seconds and written_unix_ms + seconds * 1_000
 
-    def seconds_of(self, data_class: DataClass) -> int:
+    def retention_seconds(self, data_class: DataClass) -> int:
         """Returns the retention of a class; 0 where it has none."""
         return next((retention.seconds for retention in self.retentions if retention.data_class is data_class), 0)
 
@@ -127,7 +127,7 @@ def strictest(classes: Iterable[DataClass]) -> Classes:
     )
 
 
-def lowers(before: Classes, after: Classes) -> bool:
+def is_downgrade(before: Classes, after: Classes) -> bool:
     """Returns whether an object loses a class without gaining a higher-ranked class."""
     highest_rank = max((_RANKS[data_class] for data_class in after), default=-1)
     return any(_RANKS[data_class] >= highest_rank for data_class in before - after)

@@ -121,7 +121,7 @@ class Check(Protocol):
         ...
 
 
-def state_words(state: str, since_unix_ms: int, why: str) -> str:
+def format_check_state(state: str, since_unix_ms: int, why: str) -> str:
     """Formats a state for reports and dwctl: "violated since TIME: WHY"."""
     since = f" since {format_time(since_unix_ms)}" if since_unix_ms else ""
     return f"{state}{since}" + (f": {why}" if why else "")

@@ -18,7 +18,7 @@ _FIELDS = re.compile(rf'((?:(?:{_HARMLESS})[,\r\n]++){{0,256}})("({_IN_QUOTES})"
 """Matches a run of harmless fields and one more field. Python looks only at that one, which keeps large output fast."""
 
 
-def guarded_csv(records: str) -> str:
+def escape_csv_formulas(records: str) -> str:
     """Puts an apostrophe before each cell that begins like a formula. Takes whole records.
 
     Numbers and a lone dash stay, unless quotes mark them as text. A cell with a semicolon or a tab is quoted, because

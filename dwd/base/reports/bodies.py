@@ -9,7 +9,7 @@ from dwd.base.reports.html_form import as_html
 from dwd.base.reports.sheet import Sheet
 
 
-def body_of(report: object, sheet: Sheet, form: str, signer: str) -> bytes:
+def render_report_body(report: object, sheet: Sheet, form: str, signer: str) -> bytes:
     """Returns the dataclass `report` as "json", or its sheet as "html" or "pdf". Call it off the event loop."""
     if form == "json":
         return json_body(report, signer)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import html
 from collections.abc import Iterator
 
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.reports.sheet import INK, RULE, Section, Sheet, colour
 
 _HEAD = f"""<!doctype html>
@@ -26,7 +26,7 @@ def as_html(sheet: Sheet) -> bytes:
         f"<title>{title}</title>",
         f'<h1>{title}: <span style="color: {colour(sheet.verdict)}">{_escape_text(sheet.verdict)}</span></h1>',
         f"<p>{_escape_text(sheet.summary)}</p>",
-        *(line for section in sheet.filled() for line in _render_table(section)),
+        *(line for section in sheet.nonempty_sections() for line in _render_table(section)),
         *([f"<footer><p>{_escape_text(sheet.footer)}</footer>"] if sheet.footer else []),
         "</html>",
     ]
@@ -49,4 +49,4 @@ def _render_table(section: Section) -> Iterator[str]:
 
 
 def _escape_text(text: str) -> str:
-    return html.escape(visible(text, keep="\n"))
+    return html.escape(escape_invisible(text, keep="\n"))

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.reports.sheet import Section, Sheet
 
 _MARKUP = re.compile(
@@ -20,7 +20,7 @@ _MARKUP = re.compile(
 
 def as_markdown(sheet: Sheet) -> bytes:
     lines = [f"# {_escape_text(sheet.title)}: {_escape_text(sheet.verdict)}", "", _escape_text(sheet.summary)]
-    for section in sheet.filled():
+    for section in sheet.nonempty_sections():
         lines += [
             "",
             f"## {_escape_text(section.title)}",
@@ -45,4 +45,4 @@ def _render_table(section: Section) -> Iterator[str]:
 
 def _escape_text(text: str) -> str:
     """Escapes markup and control characters, and joins the text into one line."""
-    return _MARKUP.sub(r"\\\g<0>", visible(text.replace("\n", " ")))
+    return _MARKUP.sub(r"\\\g<0>", escape_invisible(text.replace("\n", " ")))

@@ -17,11 +17,11 @@ from reportlab.lib.colors import HexColor
 from reportlab.lib.pagesizes import A4
 from reportlab.platypus import CondPageBreak, Flowable, SimpleDocTemplate, Table
 
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.frozen import frozen
 from dwd.base.reports.pdf.canvas import TextCanvas
 from dwd.base.reports.pdf.fonts import EM, SystemFonts
-from dwd.base.reports.pdf.typesetting import Line, lines_of, width_of
+from dwd.base.reports.pdf.typesetting import Line, typeset_lines, width_of
 from dwd.base.reports.sheet import INK, RULE, Section, Sheet, colour
 
 _MARGIN = 44
@@ -51,11 +51,11 @@ _FOOT = _Style("Helvetica", 7.5, 9)
 def as_pdf(sheet: Sheet) -> bytes:
     fonts, stream = SystemFonts(), BytesIO()
     story: list[Any] = [_build_title(fonts, sheet), _build_text(fonts, sheet.summary, _BODY)]
-    for section in sheet.filled():
+    for section in sheet.nonempty_sections():
         story += [CondPageBreak(_SECTION_HEIGHT_MIN), _build_text(fonts, section.title, _HEADING)]
         story += [*([_build_text(fonts, section.note, _BODY)] if section.note else []), _build_table(fonts, section)]
     margins: dict[str, Any] = {f"{side}Margin": _MARGIN for side in ("left", "right", "top", "bottom")}
-    title = visible(sheet.title)
+    title = escape_invisible(sheet.title)
     document = SimpleDocTemplate(stream, pagesize=A4, title=title, author="dwd", invariant=True, **margins)
     foot = partial(_draw_footer, fonts, sheet.footer)
     document.build(story, onFirstPage=foot, onLaterPages=foot, canvasmaker=TextCanvas)
@@ -90,14 +90,14 @@ class _Text(Flowable):
 
 
 def _build_text(fonts: SystemFonts, text: str, style: _Style, width: float = _WIDTH) -> _Text:
-    lines = lines_of(text, style.font, fonts, width * EM / style.size)
+    lines = typeset_lines(text, style.font, fonts, width * EM / style.size)
     return _Text([[(line, colour(text))] for line in lines], style, width)
 
 
 def _build_title(fonts: SystemFonts, sheet: Sheet) -> _Text:
     width_max = _WIDTH * EM / _TITLE.size
-    lines = [[(line, INK)] for line in lines_of(f"{sheet.title}: ", _TITLE.font, fonts, width_max)]
-    for verdict in lines_of(sheet.verdict, _TITLE.font, fonts, width_max):
+    lines = [[(line, INK)] for line in typeset_lines(f"{sheet.title}: ", _TITLE.font, fonts, width_max)]
+    for verdict in typeset_lines(sheet.verdict, _TITLE.font, fonts, width_max):
         if sum(width_of(part) for part, _ in lines[-1]) + width_of(verdict) > width_max:
             lines.append([])
         lines[-1].append((verdict, colour(sheet.verdict)))
@@ -106,7 +106,7 @@ def _build_title(fonts: SystemFonts, sheet: Sheet) -> _Text:
 
 def _draw_footer(fonts: SystemFonts, text: str, canvas: Any, document: Any) -> None:
     if text:
-        (line,) = lines_of(text.replace("\n", " "), _FOOT.font, fonts, math.inf)
+        (line,) = typeset_lines(text.replace("\n", " "), _FOOT.font, fonts, math.inf)
         canvas.draw_line(line, _MARGIN + _PADDING, _MARGIN / 2, _FOOT.size)
         canvas.setFont(_FOOT.font, _FOOT.size)
         canvas.drawRightString(_MARGIN + _PADDING + _WIDTH, _MARGIN / 2, f"Page {document.page}")

@@ -47,7 +47,7 @@ class Sheet:
     footer: str = ""
     """One line for the foot of every page. A PDF that has it also numbers its pages."""
 
-    def filled(self) -> list[Section]:
+    def nonempty_sections(self) -> list[Section]:
         """Returns the tables that have rows."""
         return [section for section in self.sections if section.rows]
 

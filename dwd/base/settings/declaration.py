@@ -130,7 +130,7 @@ class Setting(Generic[T]):
                 message += f": {error.message}"
             raise InvalidArgument(code, message, hint=f"allowed: {self.kind.allowed}") from None
 
-    def shown(self, text: str) -> str:
+    def format_stored(self, text: str) -> str:
         """Formats a stored value for display. An unparsable value is returned unchanged."""
         return next((self.kind.show(value) for value in self._read(text)), text)
 

@@ -9,10 +9,10 @@ from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from typing import Generic, TypeVar
 
-from dwd.base.choices import spelled_as
+from dwd.base.choices import match_spelling
 from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
-from dwd.base.quantities import in_unit, parse_bytes, parse_duration, parse_rate
+from dwd.base.quantities import convert_to_unit, parse_bytes, parse_duration, parse_rate
 from dwd.base.units import format_bytes, format_seconds
 
 T = TypeVar("T")
@@ -52,7 +52,7 @@ class Whole(Kind[int]):
         return f"{self.least} to {self.most} {self.unit}".rstrip()
 
     def parse(self, text: str) -> int:
-        number = parse_number(in_unit(text, self.unit))
+        number = parse_number(convert_to_unit(text, self.unit))
         if number is None or not self.least <= number <= self.most:
             raise ValueError(text)
         return number
@@ -71,7 +71,7 @@ class Real(Kind[float]):
         return f"{self.store(self.least)} to {self.store(self.most)} {self.unit}".rstrip()
 
     def parse(self, text: str) -> float:
-        number = float(in_unit(text, self.unit))
+        number = float(convert_to_unit(text, self.unit))
         if not self.least <= number <= self.most:
             raise ValueError(text)
         return number
@@ -136,7 +136,7 @@ class OneOf(Kind[T]):
         return f"{', '.join(first)} or {last}"
 
     def parse(self, text: str) -> T:
-        word = text if text in self.words else spelled_as(text, self.words)
+        word = text if text in self.words else match_spelling(text, self.words)
         if word not in self.words:
             raise ValueError(text)
         return self.words[word]
@@ -157,7 +157,7 @@ class OrWord(Kind[T | None]):
         return f"{self.word}, or {self.kind.allowed}"
 
     def parse(self, text: str) -> T | None:
-        is_word = not text.isdecimal() and spelled_as(text, [self.word]) == self.word
+        is_word = not text.isdecimal() and match_spelling(text, [self.word]) == self.word
         return None if is_word else self.kind.parse(text)
 
     def store(self, value: T | None) -> str:

@@ -61,7 +61,7 @@ class Proposal:
             if before != after:
                 yield Effect(setting=setting, scope=scope, before=before, after=after)
 
-    def unmoved(self) -> Iterator[tuple[AnySetting, Layer[Any]]]:
+    def find_overridden_defaults(self) -> Iterator[tuple[AnySetting, Layer[Any]]]:
         """Yields each setting whose explicit value overrides a changed tier default, together with that default."""
         for setting in self._catalogue.values():
             before, after = (_resolve_default(setting, texts) for texts in (self.before, self.after))
@@ -77,7 +77,7 @@ class Proposal:
             if (warning := _evaluate_rule(effect.setting.danger, self.after, effect.scope))
         ]
 
-    def silenced(self) -> Iterator[tuple[AnySetting, str]]:
+    def find_newly_ineffective(self) -> Iterator[tuple[AnySetting, str]]:
         """Yields the explicitly set settings that this change makes ineffective, each with the reason."""
         for setting, scope in self._stored:
             why = self.after.setting(setting.key_in(scope)) and _evaluate_rule(setting.ineffective, self.after, scope)
@@ -103,12 +103,12 @@ class Proposal:
             if self.edits.get(setting.key_in(scope)) and (
                 why := _evaluate_rule(setting.ineffective, self.after, scope)
             ):
-                raise without_effect(
+                raise no_effect_error(
                     setting, why, hint="change that setting first, or change both in one `dwctl settings set`"
                 )
 
 
-def without_effect(setting: AnySetting, why: str, *, hint: str) -> InvalidArgument:
+def no_effect_error(setting: AnySetting, why: str, *, hint: str) -> InvalidArgument:
     """Returns the error for a value that would have no effect."""
     return InvalidArgument(
         "settings.ineffective", f"{setting.name} would have no effect: {why}", hint=hint, setting=setting.name

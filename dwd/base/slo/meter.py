@@ -28,7 +28,7 @@ class Count:
     buckets: dict[str, int] = field(default_factory=dict)
     codes: dict[str, int] = field(default_factory=dict)
 
-    def miss(self, bucket: str, code: str) -> None:
+    def record_bad(self, bucket: str, code: str) -> None:
         self.bad += 1
         _count_by_name(self.buckets, bucket, 1)
         _count_by_name(self.codes, code, 1)
@@ -46,7 +46,7 @@ _CountersByClass = Mapping[RequestClass | None, tuple[tuple[Count, float], ...]]
 
 
 class SloMeter:
-    """The request counters of one process. It counts nothing until `follow` sets the objectives."""
+    """The request counters of one process. It counts nothing until `set_objectives` sets the objectives."""
 
     def __init__(self) -> None:
         self.objectives: tuple[Objective, ...] = ()
@@ -54,7 +54,7 @@ class SloMeter:
         self._others = self._select_counters("")
         self._by_bucket: dict[str, _CountersByClass] = {}
 
-    def follow(self, objectives: tuple[Objective, ...]) -> None:
+    def set_objectives(self, objectives: tuple[Objective, ...]) -> None:
         """Sets the objectives to count against, keeping the counts of series that remain."""
         if objectives == self.objectives:
             return
@@ -68,9 +68,9 @@ class SloMeter:
         """Counts a valid request that the cluster did not carry out."""
         for count, _ in self._by_bucket.get(bucket, self._others)[None]:
             count.total += 1
-            count.miss(bucket, code)
+            count.record_bad(bucket, code)
 
-    def served(self, bucket: str, operation: str, kind: RequestClass | None, size: int, seconds: float) -> None:
+    def record_success(self, bucket: str, operation: str, kind: RequestClass | None, size: int, seconds: float) -> None:
         """Counts a successful request. SMALL counts as LARGE above 1 MiB, and `kind=None` skips the latency check."""
         counters = self._by_bucket.get(bucket, self._others)
         for count, _ in counters[None]:
@@ -82,7 +82,7 @@ class SloMeter:
         for count, bound in counters[kind]:
             count.total += 1
             if seconds > bound:
-                count.miss(bucket, operation)
+                count.record_bad(bucket, operation)
 
     def has_counts(self) -> bool:
         return any(count.total for count in self._counts.values())
@@ -100,7 +100,7 @@ class SloMeter:
                 count.total, count.bad, count.buckets, count.codes = 0, 0, {}, {}
         return counts
 
-    def absorb(self, counts: Iterable[Count]) -> None:
+    def merge_counts(self, counts: Iterable[Count]) -> None:
         """Adds what the meter of another process has counted."""
         for count in counts:
             if count.series in self._counts:

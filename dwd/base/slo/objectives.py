@@ -70,7 +70,7 @@ class Objective:
         return self.indicator.unit
 
     @property
-    def allowed(self) -> float:
+    def error_budget(self) -> float:
         """The error budget, as a fraction."""
         return round(1 - self.target, 12)
 
@@ -83,7 +83,7 @@ class Objective:
         return f"{self.name}:{self.indicator}:{self.request_class or ''}:{self.bucket}"
 
     @property
-    def promise(self) -> str:
+    def description(self) -> str:
         """The objective as a sentence."""
         return f"{self.target * 100:.8g} % {_describe_condition(self)}" + (
             f", in bucket {self.bucket}." if self.bucket else "."
@@ -106,7 +106,7 @@ _LEVELS = {
 }
 
 
-def of_tier(tier: Tier) -> tuple[Objective, ...]:
+def default_objectives(tier: Tier) -> tuple[Objective, ...]:
     """Returns the tier's default objectives."""
     level, source = _LEVELS[tier], f"tier {tier_name(tier)}"
 
@@ -134,9 +134,9 @@ def of_tier(tier: Tier) -> tuple[Objective, ...]:
     )
 
 
-def in_force(tier: Tier, applied: Iterable[Objective]) -> tuple[Objective, ...]:
+def effective_objectives(tier: Tier, applied: Iterable[Objective]) -> tuple[Objective, ...]:
     """Returns the tier's default objectives merged with `applied`, which overrides defaults of the same name."""
-    return tuple({objective.name: objective for objective in (*of_tier(tier), *applied)}.values())
+    return tuple({objective.name: objective for objective in (*default_objectives(tier), *applied)}.values())
 
 
 def _describe_condition(objective: Objective) -> str:

@@ -69,7 +69,7 @@ class TextField:
     def accepts(self) -> tuple[tuple[str, str], ...]:
         return tuple((rule.name, rule.allowed) for rule in self.rules)
 
-    def takes(self, text: str) -> bool:
+    def is_valid(self, text: str) -> bool:
         return all(rule.holds(text) for rule in self.rules)
 
     def check(self, text: str) -> None:
@@ -77,7 +77,7 @@ class TextField:
         for rule in self.rules:
             if not rule.holds(text):
                 refusal = self.refusals.get(rule.name, self.refusal)
-                raise refused(self.name, rule.name, rule.allowed, refusal, text, **rule.facts(text))
+                raise field_error(self.name, rule.name, rule.allowed, refusal, text, **rule.facts(text))
 
 
 @frozen
@@ -102,14 +102,14 @@ class NumberField:
         """Parses the number and checks its range. Raises InvalidArgument like `TextField.check`."""
         number = parse_number(text)
         if number is None or not self.at_least <= number <= self.at_most:
-            raise refused(self.name, "number", self.allowed, self.refusal, text)
+            raise field_error(self.name, "number", self.allowed, self.refusal, text)
         return number
 
     def check(self, text: str) -> None:
         self.read(text)
 
 
-def refused(
+def field_error(
     name: str, rule: str, allowed: str, refusal: Refusal = PLAIN, text: str = "", **facts: FieldValue
 ) -> InvalidArgument:
     """Returns the error for a `text` that the field `name` rejected."""
@@ -135,12 +135,12 @@ def declare(what: D) -> D:
     return what
 
 
-def declared() -> tuple[Declared, ...]:
+def list_declared_fields() -> tuple[Declared, ...]:
     """Returns the fields of all imported modules, sorted by name."""
     return tuple(_declared[name] for name in sorted(_declared))
 
 
-def declared_as(name: str) -> Declared:
+def get_declared_field(name: str) -> Declared:
     """Looks up a field by name. Raises NotFound validation.no_such_field, with suggestions."""
     declaration = _declared.get(name)
     if declaration is None:

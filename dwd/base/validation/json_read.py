@@ -44,15 +44,15 @@ def read_json(data: bytes, *, bytes_max: int, depth_max: int = DEPTH_MAX, values
     Raises InvalidArgument validation.json with the failed `rule`, what is `allowed`, and the offset `at`.
     """
     if len(data) > bytes_max:
-        raise not_json("size", f"at most {bytes_max:,} bytes", at=bytes_max)
+        raise invalid_json_error("size", f"at most {bytes_max:,} bytes", at=bytes_max)
     try:
         text = data.decode()
     except UnicodeDecodeError as error:
-        raise not_json("encoding", UTF8.allowed, at=error.start) from None
+        raise invalid_json_error("encoding", UTF8.allowed, at=error.start) from None
     return (yield from _Reader(text, depth_max, values_max).document())
 
 
-def not_json(rule: str, allowed: str, *, at: int) -> InvalidArgument:
+def invalid_json_error(rule: str, allowed: str, *, at: int) -> InvalidArgument:
     return InvalidArgument(
         "validation.json",
         f"Invalid JSON at character {at:,}. Expected: {allowed}",
@@ -81,7 +81,7 @@ class _Reader:
     def _value(self, kind: str, depth: int) -> Work[Json]:
         self._values += 1
         if self._values > self._values_max:
-            raise not_json("size", f"at most {self._values_max:,} values", at=self._offset)
+            raise invalid_json_error("size", f"at most {self._values_max:,} values", at=self._offset)
         if self._values % VALUES_A_PIECE == 0:
             yield
         if kind in {_TEXT, _SCALAR}:
@@ -89,7 +89,9 @@ class _Reader:
         if kind not in {"{", "["}:
             raise self._syntax_error("a value")
         if depth == self._depth_max:
-            raise not_json("depth", f"at most {self._depth_max} levels of nested arrays and objects", at=self._offset)
+            raise invalid_json_error(
+                "depth", f"at most {self._depth_max} levels of nested arrays and objects", at=self._offset
+            )
         return (yield from self._parse_object(depth + 1) if kind == "{" else self._parse_array(depth + 1))
 
     def _parse_array(self, depth: int) -> Work[Json]:
@@ -114,7 +116,7 @@ class _Reader:
             self._expect(kind, _TEXT)
             name = str(self._token_value)
             if name in members:
-                raise not_json("duplicate", "unique names in an object", at=self._offset)
+                raise invalid_json_error("duplicate", "unique names in an object", at=self._offset)
             self._expect(self._read_token(), ":")
             members[name] = yield from self._value(self._read_token(), depth)
             kind = self._read_token()
@@ -151,17 +153,19 @@ class _Reader:
         try:
             text, self._offset = _DECODER.raw_decode(self._text, start)
         except JSONDecodeError as error:
-            raise not_json("syntax", "a string without control characters or unknown escapes", at=error.pos) from None
+            raise invalid_json_error(
+                "syntax", "a string without control characters or unknown escapes", at=error.pos
+            ) from None
         if not UTF8.holds(text):
-            raise not_json("encoding", "complete surrogate pairs", at=start)
+            raise invalid_json_error("encoding", "complete surrogate pairs", at=start)
         return str(text)
 
     def _parse_number(self, text: str, *, is_whole: bool) -> int | float:
         if len(text) > NUMBER_CHARACTERS_MAX:
-            raise not_json("size", f"numbers of at most {NUMBER_CHARACTERS_MAX} characters", at=self._offset)
+            raise invalid_json_error("size", f"numbers of at most {NUMBER_CHARACTERS_MAX} characters", at=self._offset)
         number = int(text) if is_whole else float(text)
         if not is_whole and not math.isfinite(number):
-            raise not_json("range", "numbers within the range of a double", at=self._offset)
+            raise invalid_json_error("range", "numbers within the range of a double", at=self._offset)
         return number
 
     def _expect(self, kind: str, expected: str) -> None:
@@ -169,7 +173,7 @@ class _Reader:
             raise self._syntax_error("a name in quotes" if expected == _TEXT else f"a {expected!r}")
 
     def _syntax_error(self, allowed: str) -> InvalidArgument:
-        return not_json("syntax", allowed, at=self._offset)
+        return invalid_json_error("syntax", allowed, at=self._offset)
 
 
 _DECODER = JSONDecoder()

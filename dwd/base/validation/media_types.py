@@ -16,7 +16,7 @@ _DECLARED = re.compile(rf"({_WORD}/{_WORD})[ \t]*(?:;.*)?", re.DOTALL)
 _ALLOWED = re.compile(rf"\*/\*|{_WORD}/(?:\*|(?:\*\+)?{_WORD})")
 
 
-def essence(declared: str) -> str:
+def normalize_media_type(declared: str) -> str:
     """Returns the lowercase `type/subtype` without parameters, or "" if the content type is invalid."""
     match = _DECLARED.fullmatch(declared.strip())
     return match[1].lower() if match else ""
@@ -39,7 +39,7 @@ def check_allowed(text: str) -> str:
 
 
 def is_allowed(media_type: str, allowed: Iterable[str]) -> bool:
-    """Returns whether a pattern in `allowed` matches `media_type`, which must be normalized by `essence`."""
+    """Returns whether a pattern in `allowed` matches `media_type`, which must be normalized by `normalize_media_type`."""
     kind, _, rest = media_type.partition("/")
     names = {media_type, f"{kind}/*", "*/*"}
     if "+" in rest:

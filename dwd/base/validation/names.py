@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dwd.base.validation.rules import NO_CONTROLS, UTF8, Rule, form, length
+from dwd.base.validation.rules import NO_CONTROLS, UTF8, Rule, length, pattern_rule
 
 NAME_CHARACTERS_MAX = 63
 
-NAME_FORM = form("a-z, 0-9, dot, dash and underscore, starting with a letter or digit", r"[a-z0-9][a-z0-9._-]*")
+NAME_FORM = pattern_rule("a-z, 0-9, dot, dash and underscore, starting with a letter or digit", r"[a-z0-9][a-z0-9._-]*")
 NAME: tuple[Rule, ...] = (length(1, NAME_CHARACTERS_MAX), NAME_FORM)
 """The rules for node, region and zone names."""
 LABEL: tuple[Rule, ...] = (length(0, 64), UTF8, NO_CONTROLS)

@@ -57,7 +57,7 @@ class Pattern:
         self._require_short(text)
         return self._compiled.fullmatch(text) is not None
 
-    def is_in(self, text: str) -> bool:
+    def occurs_in(self, text: str) -> bool:
         """Returns whether any part of the text matches. Raises the same error as `matches`."""
         self._require_short(text)
         return self._compiled.search(text) is not None

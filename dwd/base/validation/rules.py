@@ -51,7 +51,7 @@ def utf8_bytes(at_most: int) -> Rule:
     )
 
 
-def form(allowed: str, pattern: str) -> Rule:
+def pattern_rule(allowed: str, pattern: str) -> Rule:
     """Returns a rule that requires a full match of `pattern`, which must not backtrack."""
     matches = re.compile(pattern).fullmatch
     return Rule(name="characters", allowed=allowed, holds=lambda text: matches(text) is not None)
@@ -70,7 +70,7 @@ def _is_utf8(text: str) -> bool:
 UTF8 = Rule(name="encoding", allowed="valid UTF-8", holds=_is_utf8)
 """Rejects text decoded from invalid UTF-8: overlong forms, lone surrogates and truncated characters."""
 NO_NUL = Rule(name="characters", allowed="no NUL characters", holds=lambda text: "\0" not in text)
-NO_CONTROLS = form("no control characters", r"[^\x00-\x1f\x7f]*+")
+NO_CONTROLS = pattern_rule("no control characters", r"[^\x00-\x1f\x7f]*+")
 """Rejects characters that could end a header, a log line or a C string early."""
-ONE_LINE = form("no control characters except tabs", r"[^\x00-\x08\x0a-\x1f\x7f]*+")
+ONE_LINE = pattern_rule("no control characters except tabs", r"[^\x00-\x08\x0a-\x1f\x7f]*+")
 """Accepts text that is safe as a single header value."""

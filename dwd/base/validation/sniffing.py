@@ -15,7 +15,7 @@ HEAD_BYTES = 512
 """The number of leading bytes that detection may need."""
 
 TEXT, BINARY, EMPTY = "text/plain", "application/octet-stream", ""
-"""The results of `sniffed` for data without a signature."""
+"""The results of `sniff_content_type` for data without a signature."""
 PACKED = frozenset({"application/gzip", "application/x-bzip2", "application/x-xz", "application/zstd"})
 """Compressed formats, which do not reveal the type of their content."""
 _GENERIC_TYPES = frozenset({BINARY, "binary/octet-stream"})
@@ -104,7 +104,7 @@ _HTML = re.compile(rb"\s*<(!doctype html|html|head|body|script|iframe)[\s>]", re
 _NEVER_IN_TEXT = bytes({*range(0x20)} - set(b"\t\n\f\r\x1b"))
 
 
-def sniffed(head: bytes) -> str:
+def sniff_content_type(head: bytes) -> str:
     """Detects the content type from the first HEAD_BYTES. Without a signature, returns TEXT, BINARY or EMPTY."""
     if not head:
         return EMPTY
@@ -118,7 +118,7 @@ def sniffed(head: bytes) -> str:
     return "text/html" if _HTML.match(head) else TEXT
 
 
-def goes_with(declared: str, found: str) -> bool:
+def is_compatible_type(declared: str, found: str) -> bool:
     """Returns whether the detected type `found` is compatible with `declared`, a lowercase `type/subtype`."""
     if found in {declared, EMPTY} or declared in _GENERIC_TYPES:
         return True

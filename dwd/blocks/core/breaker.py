@@ -44,15 +44,15 @@ class Breaker:
                 return False
         assert_never(self.state)
 
-    def began(self, now: float) -> None:
+    def record_start(self, now: float) -> None:
         """Records the start of a request, which becomes the trial if one is due."""
         if self.state is BreakerState.OPEN and now >= self.due:
             self.state = BreakerState.HALF_OPEN
 
-    def succeeded(self) -> None:
+    def record_success(self) -> None:
         self.state, self.failures = BreakerState.CLOSED, 0
 
-    def failed(self, now: float) -> bool:
+    def record_failure(self, now: float) -> bool:
         """Records a failure, and returns whether it opened the breaker."""
         self.failures += 1
         if self.failures < FAILURES_MAX:
@@ -63,7 +63,7 @@ class Breaker:
             self.due = now + OPEN_SECONDS
         return opened
 
-    def abandoned(self, now: float) -> None:
+    def record_abandoned(self, now: float) -> None:
         """Records a request that ended with no result. If it was the trial, the next request takes its place."""
         if self.state is BreakerState.HALF_OPEN:
             self.state, self.due = BreakerState.OPEN, now

@@ -47,9 +47,9 @@ class BadFragments:
 
     def add(self, device: DeviceId, key: FragmentKey, cause: str) -> None:
         _FOUND.add(1, cause=cause)
-        self.keep(BadFragment(device=device, key=key, cause=cause))
+        self.enqueue(BadFragment(device=device, key=key, cause=cause))
 
-    def keep(self, finding: BadFragment) -> None:
+    def enqueue(self, finding: BadFragment) -> None:
         """Queues a finding without counting it in the metric of bad fragments. Drops it if the queue is full."""
         if len(self._waiting) >= FINDINGS_MAX:
             _DROPPED.add(1)
@@ -57,10 +57,10 @@ class BadFragments:
         self._waiting[finding.device, finding.key] = finding
         changes.notify()
 
-    def first(self, limit: int) -> list[BadFragment]:
+    def peek(self, limit: int) -> list[BadFragment]:
         return [self._waiting[location] for location in list(self._waiting)[:limit]]
 
-    def done(self, findings: Sequence[BadFragment]) -> None:
+    def remove(self, findings: Sequence[BadFragment]) -> None:
         for finding in findings:
             self._waiting.pop((finding.device, finding.key), None)
 

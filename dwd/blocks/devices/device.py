@@ -41,7 +41,7 @@ from dwd.blocks.devices.device_facts import CLOSE_SECONDS, STATS_SECONDS, Device
 from dwd.blocks.devices.device_index import VolumeOpener
 from dwd.blocks.devices.fence import Fence
 from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, PutFragment
-from dwd.blocks.devices.held_fragments import held_in
+from dwd.blocks.devices.held_fragments import list_held_fragments
 from dwd.blocks.devices.marker import Lock, Marker, read_marker, refuses_writes
 from dwd.blocks.devices.space import LOOK_SECONDS, Space
 from dwd.blocks.devices.volumes.fragment import FragmentKey
@@ -115,7 +115,7 @@ class Device:
         loop = asyncio.get_running_loop()
         read_only = await loop.run_in_executor(self._pool, refuses_writes, self.files, self.path)
         free = await loop.run_in_executor(self._pool, self.files.free_bytes, self.path)
-        self.space.seen(*free, self._clock.monotonic())
+        self.space.record_measurement(*free, self._clock.monotonic())
         opener = VolumeOpener(
             files=self.files,
             path=self.path,
@@ -157,7 +157,7 @@ class Device:
     async def put(self, fragments: Sequence[PutFragment]) -> None:
         """Writes the fragments durably. Raises NoSpace, Conflict blocks.layout_fenced, Busy or StorageFailed."""
         size = sum(len(f.content) for f in fragments)
-        async with self._writing.holding(size, deadline=self._writing.soon(CALL_SECONDS)):
+        async with self._writing.hold(size, deadline=self._writing.deadline_after(CALL_SECONDS)):
             volumes = self._require_writable()
             await self._require_space(repair=all(f.repair for f in fragments))
             self.fence.check(f.layout_epoch for f in fragments)
@@ -173,12 +173,12 @@ class Device:
         except IndexDamaged:
             raise
         except StorageFailed as error:
-            raise self.unreadable(key, error) from error
+            raise self.record_read_error(key, error) from error
         finally:
             self.active -= 1
         return Fetched(head=head, content=content)
 
-    def unreadable(self, key: FragmentKey, error: StorageFailed) -> DwError:
+    def record_read_error(self, key: FragmentKey, error: StorageFailed) -> DwError:
         """Records a read error, and returns the error for the caller. Too many of them fail the device."""
         self._count_error()
         self._unreadable.add(key)
@@ -205,7 +205,7 @@ class Device:
             await self.delete([key for key in keys if key not in self._repaired])
 
     async def held(self, blocks: Sequence[BlockId], *, verify: bool) -> tuple[HeldFragment, ...]:
-        return await held_in(self.volumes, blocks, self.get if verify else None)
+        return await list_held_fragments(self.volumes, blocks, self.get if verify else None)
 
     async def stats(self, *, recount: bool = True) -> DeviceStats:
         """Returns usage and free space. It never raises: a full or hung disk reports its last known values."""
@@ -238,7 +238,7 @@ class Device:
             if self.state is DeviceState.OPEN and not volumes.maintenance.locked():  # else the figures are a bit old
                 with contextlib.suppress(DwError):  # the index cannot grow on a full disk
                     await volumes.flush()
-            uses = (await volumes.run(volumes.index.uses)).values()
+            uses = (await volumes.run(volumes.index.get_usage)).values()
             self._held = sum(u.fragments for u in uses), sum(u.bytes for u in uses)
 
     async def check(self) -> None:
@@ -329,7 +329,7 @@ class Device:
         await self._check_health()
         self.space.require(repair=repair)
 
-    async def sparse_below(self) -> float:
+    async def get_compaction_threshold(self) -> float:
         """Returns the share of live data below which a volume is worth compacting now."""
         with contextlib.suppress(DwError):
             await self._check_health()
@@ -358,7 +358,7 @@ class Device:
             self._count_error()
             self._fail(error)
             raise
-        self.space.seen(available, total, now)
+        self.space.record_measurement(available, total, now)
         if read_only:
             self._become_read_only("its file system became read-only")
 

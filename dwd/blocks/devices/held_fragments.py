@@ -14,20 +14,20 @@ from dwd.blocks.devices.volumes.volumes import Volumes
 Get = Callable[[FragmentKey, int, int], Awaitable[Fetched]]
 
 
-async def held_in(volumes: Volumes, blocks: Sequence[BlockId], get: Get | None) -> tuple[HeldFragment, ...]:
+async def list_held_fragments(volumes: Volumes, blocks: Sequence[BlockId], get: Get | None) -> tuple[HeldFragment, ...]:
     """Returns the blocks' indexed fragments, and verifies each one if `get` is given.
 
     Raises whatever `get` raises, except Corrupt and NotFound.
     """
     fragments = [
-        HeldFragment(key=FragmentKey(block, index), length=place.length, copy=place.copy)
-        for block, indexes in zip(blocks, await volumes.of_blocks(blocks), strict=True)
+        HeldFragment(key=FragmentKey(block, index), length=place.length, copy=place.copy_id)
+        for block, indexes in zip(blocks, await volumes.find_by_blocks(blocks), strict=True)
         for index, place in indexes
     ]
-    return tuple([await verified(held, get) for held in fragments]) if get is not None else tuple(fragments)
+    return tuple([await verify_fragment(held, get) for held in fragments]) if get is not None else tuple(fragments)
 
 
-async def verified(held: HeldFragment, get: Get) -> HeldFragment:
+async def verify_fragment(held: HeldFragment, get: Get) -> HeldFragment:
     """Reads the whole fragment, and returns `held` with `sound` set to the result."""
     try:
         _ = await get(held.key, 0, held.length)

@@ -22,7 +22,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import ID_BITS, ClusterId, DeviceId, hex_id, parse_hex_id
 from dwd.runtime.files import Files
 from dwd.runtime.journal.segments import JOURNAL_ID_BYTES
-from dwd.runtime.system_errors import Meaning, meaning, translated
+from dwd.runtime.system_errors import Meaning, classify_errno, translate_os_error
 
 MARKER = "dwd-device.json"
 LOCK = "lock"
@@ -122,8 +122,8 @@ def lock_directory(path: Path) -> Lock:
                 raise
             descriptor = os.open(path / LOCK, os.O_RDONLY | os.O_CLOEXEC)
     except OSError as error:
-        if meaning(error.errno) is Meaning.SHORT:
-            raise translated(error, f"locking {path}") from error
+        if classify_errno(error.errno) is Meaning.SHORT:
+            raise translate_os_error(error, f"locking {path}") from error
         raise StorageFailed("blocks.device_lock", f"cannot lock {path}: {error.strerror}") from error
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

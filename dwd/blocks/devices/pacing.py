@@ -68,7 +68,7 @@ class DevicePacer:
         """The current rate in bytes per second."""
         return self._rate
 
-    def client_waited(self, seconds: float) -> None:
+    def record_client_latency(self, seconds: float) -> None:
         """Records the latency of a client request on this device."""
         now = self._clock.monotonic()
         if not self._latencies or now - self._latencies[-1][0] > WINDOW_SECONDS:
@@ -142,9 +142,9 @@ class Pacing:
         self._pacers: dict[DeviceId, DevicePacer] = {}
 
     def rate_of(self, device: DeviceId) -> float:
-        return self.reported[device] if device in self.reported else self.of(device).rate
+        return self.reported[device] if device in self.reported else self.get_pacer(device).rate
 
-    def of(self, device: DeviceId) -> DevicePacer:
+    def get_pacer(self, device: DeviceId) -> DevicePacer:
         pacer = self._pacers.get(device)
         if pacer is None:
             pacer = self._pacers[device] = DevicePacer(self._clock, self)

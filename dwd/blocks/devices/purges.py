@@ -85,8 +85,8 @@ class Purge:
         self._search: VolumeSearch | None = None
 
     @property
-    def left(self) -> int:
-        return 1 if self._search is None else self._search.left
+    def volumes_left(self) -> int:
+        return 1 if self._search is None else self._search.volumes_left
 
     async def step(self, shards: BlockRows) -> int | None:
         """Advances the purge and saves its position. Returns a volume that needs compacting, or None."""
@@ -122,25 +122,27 @@ class Purges:
         self.on_order: Callable[[], None] = lambda: None
         self._orders: dict[DeviceId, dict[int, Purge]] = {}
 
-    def order(self, device: Device, order: int, buckets: frozenset[str]) -> int:
+    def start_or_poll(self, device: Device, order: int, buckets: frozenset[str]) -> int:
         """Starts the purge if it is new, and returns the number of volumes left. See `Purging.purge`."""
         orders = self._get_orders(device)
         if device.state is DeviceState.READ_ONLY:
             raise StorageFailed("blocks.device_read_only", f"device {hex_id(device.id)} is read-only")
         if order not in orders:
             if len(orders) >= ORDERS_MAX:
-                if (done := next((order_id for order_id, search in orders.items() if not search.left), None)) is None:
+                if (
+                    done := next((order_id for order_id, search in orders.items() if not search.volumes_left), None)
+                ) is None:
                     raise Busy("blocks.too_many", f"device {hex_id(device.id)} already has {ORDERS_MAX} pending purges")
                 del orders[done]
             orders[order] = Purge(device, buckets, self._clock, order)
             self.on_order()
-        if orders[order].orphans.found and not orders[order].left:
+        if orders[order].orphans.found and not orders[order].volumes_left:
             raise Conflict("blocks.orphans_left", f"device {hex_id(device.id)} has orphaned fragments")
-        return orders[order].left
+        return orders[order].volumes_left
 
-    def due(self, device: Device) -> Purge | None:
+    def find_pending(self, device: Device) -> Purge | None:
         """Returns the oldest purge of the device that is not done."""
-        return next((search for search in self._get_orders(device).values() if search.left), None)
+        return next((search for search in self._get_orders(device).values() if search.volumes_left), None)
 
     def _get_orders(self, device: Device) -> dict[int, Purge]:
         """Returns the device's purges by ID. They are cleared if the device was reopened."""
@@ -170,7 +172,7 @@ class BlockRows(Protocol):
         ...
 
 
-async def owned_page(
+async def list_with_owners(
     device: Device, after: FragmentKey, limit: int, before: Stamp
 ) -> list[tuple[CopyKey, Owner | None]]:
     """Lists fragments past `after` whose blocks are older than `before`, with their owners if readable."""
@@ -183,7 +185,7 @@ async def owned_page(
             owner: Owner | None = (await device.get(key, 0, 0)).head.owner
         except (NotFound, Corrupt):
             owner = None
-        fragments.append((CopyKey(key, place.copy), owner))
+        fragments.append((CopyKey(key, place.copy_id), owner))
     return fragments
 
 
@@ -214,7 +216,7 @@ class OrphanSearch:
         """Processes one page. Returns False if it must wait for a shard, or for blocks that have no row yet."""
         now = self._clock.monotonic()
         if self._after is not None and len(self._suspects) < SUSPECTS_MAX:
-            page = await owned_page(self._device, self._after, PAGE, self._before)
+            page = await list_with_owners(self._device, self._after, PAGE, self._before)
             self._after = page[-1][0].key if len(page) == PAGE else None
             self._suspects += (
                 (fragment.key.block, owner, inf) for fragment, owner in page if owner and owner.bucket in self._buckets

@@ -92,7 +92,7 @@ class ScrubWorker:
         """Detaches a job from its running passes, which continue at the usual rate."""
         for scrub in self._scrubs.values():
             if scrub.state.current.order == order and scrub.state.current.running:
-                scrub.release()
+                scrub.detach_job()
 
     async def _load_scrub(self, device: Device) -> DeviceScrub:
         scrub = self._scrubs.get(device.id)
@@ -113,8 +113,8 @@ class ScrubWorker:
         if not current.order and self._refill_credit(scrub) <= 0:
             return False
         if not current.full_speed:
-            await self._local.pacing.of(scrub.device.id).admit(PIECE_BYTES, urgent=False)
-        async with self._local.piece(scrub.device.id, PIECE_BYTES):
+            await self._local.pacing.get_pacer(scrub.device.id).admit(PIECE_BYTES, urgent=False)
+        async with self._local.reserve_memory(scrub.device.id, PIECE_BYTES):
             size = await scrub.step()
         _READ.add(size)
         credit, updated_at = self._credit.get(scrub.device.id, (0.0, self._clock.monotonic()))

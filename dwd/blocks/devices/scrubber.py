@@ -80,13 +80,13 @@ class DeviceScrub:
         volumes = self.device.volumes
         if self.device.state is DeviceState.OPEN:
             await volumes.flush()
-        uses = await volumes.run(volumes.index.uses)
+        uses = await volumes.run(volumes.index.get_usage)
         total = sum(use.bytes for use in uses.values())
         self.state = self.state.begin(self._clock.unix_ms(), total, order=order, full_speed=full_speed)
         self._rate = 0.0
         await self.save()
 
-    def release(self) -> None:
+    def detach_job(self) -> None:
         """Turns a requested pass into an ordinary scheduled one."""
         self.state = replace(self.state, current=replace(self.state.current, order="", full_speed=False))
 
@@ -101,7 +101,7 @@ class DeviceScrub:
             return piece.size
         self._record_progress(piece, self.state.current, volumes.index.live_bytes, self._clock.monotonic() - began)
         for key, error in piece.bad:
-            reported = self.device.unreadable(key, error) if isinstance(error, StorageFailed) else error
+            reported = self.device.record_read_error(key, error) if isinstance(error, StorageFailed) else error
             self._bad_fragments.add(self.device.id, key, f"scrub:{reported.code}")
         if piece.over:
             self.state = self.state.end(self._clock.unix_ms())
@@ -153,15 +153,15 @@ class DeviceScrub:
 def _scrub_next_piece(volumes: Volumes, current: Pass) -> _Piece:
     """Reads and verifies the pass's next piece. It runs on a worker thread."""
     segment, offset = current.segment, current.offset
-    entries = volumes.index.lying(segment, offset, PIECE_FRAGMENTS) if segment else []
+    entries = volumes.index.list_in_volume(segment, offset, PIECE_FRAGMENTS) if segment else []
     while not entries:
         if segment:
             volumes.index.verify_volume(segment)
-        following = [number for number in volumes.index.uses() if number > segment]
+        following = [number for number in volumes.index.get_usage() if number > segment]
         if not following:
             return _Piece(segment=segment, offset=offset, size=0, fragments=0, bad=(), over=True)
         segment = min(following)
-        entries = volumes.index.lying(segment, 0, PIECE_FRAGMENTS)
+        entries = volumes.index.list_in_volume(segment, 0, PIECE_FRAGMENTS)
     bad: list[tuple[FragmentKey, DwError]] = []
     size = fragments = 0
     for key, place in entries:
@@ -177,7 +177,7 @@ def _scrub_next_piece(volumes: Volumes, current: Pass) -> _Piece:
 def _verify(volumes: Volumes, key: FragmentKey, place: Place) -> DwError | None:
     """Returns the fragment's error, or None if it is intact or has since been moved or deleted."""
     try:
-        with volumes.open_files.reading(place.segment) as file:
+        with volumes.open_files.open_for_read(place.segment) as file:
             file.drop_cache(place.offset, place.bytes)
             content = file.read_at(place.offset, place.bytes)
             file.drop_cache(place.offset, place.bytes)
@@ -185,6 +185,6 @@ def _verify(volumes: Volumes, key: FragmentKey, place: Place) -> DwError | None:
     except (Corrupt, StorageFailed) as error:
         return error if volumes.place_of(key) == place else None
     index = volumes.index
-    if index.find(key) != place and index.lying(place.segment, place.offset, 1) == [(key, place)]:
+    if index.find(key) != place and index.list_in_volume(place.segment, place.offset, 1) == [(key, place)]:
         raise IndexDamaged("blocks.index_damaged", "the index finds a fragment by location but not by key")
     return None

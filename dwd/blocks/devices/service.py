@@ -20,9 +20,9 @@ from dwd.blocks.devices import telemetry
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.device_facts import DeviceState, DeviceStats
 from dwd.blocks.devices.fragments import BLOCKS_ASKED_MAX, CopyKey, Fetched, HeldFragment, Purpose, PutFragment
-from dwd.blocks.devices.held_fragments import verified
+from dwd.blocks.devices.held_fragments import verify_fragment
 from dwd.blocks.devices.pacing import Pacing
-from dwd.blocks.devices.purges import Purges, owned_page
+from dwd.blocks.devices.purges import Purges, list_with_owners
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.observability import tracing
@@ -71,8 +71,8 @@ class LocalFragments:
     async def aged(
         self, device: DeviceId, after: FragmentKey, limit: int, before: Stamp
     ) -> list[tuple[CopyKey, Owner | None]]:
-        """Lists a page of fragments whose blocks are older than `before`, with their owners (`owned_page`)."""
-        return await owned_page(self._device(device), after, limit, before)
+        """Lists a page of fragments whose blocks are older than `before`, with their owners (`list_with_owners`)."""
+        return await list_with_owners(self._device(device), after, limit, before)
 
     async def raise_fence(self, device: DeviceId, epoch: LayoutEpoch) -> None:
         """Makes the device reject writes that use older layouts. Raises StorageFailed."""
@@ -118,7 +118,7 @@ class LocalFragments:
         with tracing.span("device.write", device=hex_id(device.id)):
             await device.put(fragments)
         size = sum(len(fragment.content) for fragment in fragments)
-        telemetry.transferred(device.id, "write", size, self._clock.monotonic() - began)
+        telemetry.record_transfer(device.id, "write", size, self._clock.monotonic() - began)
 
     def get(
         self,
@@ -144,8 +144,10 @@ class LocalFragments:
         if span := tracing.begin("device.read", device=hex_id(device), cached=1):
             span.began = began
             span.end()
-        telemetry.transferred(device, "read", len(read[1]), self._clock.monotonic() - began)
-        self.pacing.of(device).client_waited(self.pacing.lag())  # the event loop is all that it waits for
+        telemetry.record_transfer(device, "read", len(read[1]), self._clock.monotonic() - began)
+        self.pacing.get_pacer(device).record_client_latency(
+            self.pacing.lag()
+        )  # the event loop is all that it waits for
         return Fetched(head=read[0], content=read[1])
 
     async def _read_from_disk(
@@ -156,13 +158,13 @@ class LocalFragments:
         budget = self._reading if purpose is Purpose.CLIENT else self.background
         async with (
             self._throttle(device, purpose, size, deadline),
-            budget.holding(size, deadline=deadline, line=device),
+            budget.hold(size, deadline=deadline, line=device),
             self._enforce_deadline(deadline),
         ):
             began = self._clock.monotonic()
             with tracing.span("device.read", device=hex_id(device)):
                 fetched = await target.get(key, offset, length, cache=purpose is Purpose.CLIENT)
-            telemetry.transferred(device, "read", len(fetched.content), self._clock.monotonic() - began)
+            telemetry.record_transfer(device, "read", len(fetched.content), self._clock.monotonic() - began)
             return fetched
 
     async def delete(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
@@ -197,18 +199,18 @@ class LocalFragments:
     async def purge(self, device: DeviceId, order: int, buckets: frozenset[str], *, deadline: float) -> int:
         """Implements `dwd.blocks.devices.purges.Purging`."""
         async with self._enforce_deadline(deadline):
-            return self.purges.order(self._device(device), order, buckets)
+            return self.purges.start_or_poll(self._device(device), order, buckets)
 
     async def _verify_fragment(self, device: Device, held: HeldFragment, deadline: float) -> HeldFragment:
         size = min(held.length, BLOCK_BYTES)
-        async with self.background.holding(size, deadline=deadline, line=device.id), self._enforce_deadline(deadline):
-            return await verified(held, partial(device.get, cache=False))
+        async with self.background.hold(size, deadline=deadline, line=device.id), self._enforce_deadline(deadline):
+            return await verify_fragment(held, partial(device.get, cache=False))
 
     @asynccontextmanager
-    async def piece(self, device: DeviceId, size: int) -> AsyncIterator[None]:
+    async def reserve_memory(self, device: DeviceId, size: int) -> AsyncIterator[None]:
         """Reserves memory for the next piece that a worker reads from a device. Raises Busy."""
-        deadline = self.background.soon(PIECE_SECONDS)
-        async with self.background.holding(size, deadline=deadline, line=device, lend_after=HUNG_SECONDS):
+        deadline = self.background.deadline_after(PIECE_SECONDS)
+        async with self.background.hold(size, deadline=deadline, line=device, lend_after=HUNG_SECONDS):
             yield
 
     async def stats(self, *, recount: bool = True) -> tuple[DeviceStats, ...]:
@@ -230,7 +232,7 @@ class LocalFragments:
     @asynccontextmanager
     async def _throttle(self, device: DeviceId, purpose: Purpose, size: int, deadline: float) -> AsyncIterator[None]:
         """Throttles a repair operation, or records a client operation's latency as feedback for the throttle."""
-        pacer = self.pacing.of(device)
+        pacer = self.pacing.get_pacer(device)
         if purpose is not Purpose.CLIENT:
             async with self._enforce_deadline(deadline):
                 await pacer.admit(size, urgent=purpose is Purpose.URGENT)
@@ -240,7 +242,7 @@ class LocalFragments:
         try:
             yield
         finally:
-            pacer.client_waited(self._clock.monotonic() - began)
+            pacer.record_client_latency(self._clock.monotonic() - began)
 
     @asynccontextmanager
     async def _enforce_deadline(self, deadline: float) -> AsyncIterator[None]:

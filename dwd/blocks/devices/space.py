@@ -26,7 +26,7 @@ class Space:
         self._sizes = sizes
         self._full_at: float | None = None
 
-    def seen(self, available: int, total: int, now: float) -> None:
+    def record_measurement(self, available: int, total: int, now: float) -> None:
         self.available, self.total = available, total
         if available >= self.reserve:
             self._full_at = None

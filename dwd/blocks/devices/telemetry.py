@@ -42,7 +42,7 @@ _AVAILABLE = gauge(
 )
 
 
-def transferred(device: DeviceId, operation: str, size: int, seconds: float) -> None:
+def record_transfer(device: DeviceId, operation: str, size: int, seconds: float) -> None:
     """Counts a read or a write that has succeeded."""
     name = hex_id(device)
     _SECONDS.record(seconds, device=name, operation=operation)

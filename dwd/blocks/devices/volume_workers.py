@@ -16,7 +16,7 @@ from dwd.blocks.devices.device_facts import DeviceState
 from dwd.blocks.devices.fragments import CopyKey
 from dwd.blocks.devices.ports import DeviceService
 from dwd.blocks.devices.service import LocalFragments
-from dwd.blocks.devices.volumes.compaction import COPY_BYTES, Compaction, sparse_volume
+from dwd.blocks.devices.volumes.compaction import COPY_BYTES, Compaction, choose_sparse_volume
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.devices.volumes.sizes import LIVE_SHARE
 from dwd.blocks.devices.volumes.volumes import OVERLAY_FLUSH_ROWS, Volumes
@@ -46,7 +46,7 @@ class IndexWorker:
         self._local, self._steps = local, IsolatedSteps[Volumes](tasks)
 
     async def work(self) -> Progress:
-        changed = [volumes for volumes in open_volumes(self._local) if volumes.overlay_rows]
+        changed = [volumes for volumes in list_open_volumes(self._local) if volumes.overlay_rows]
         return await self._steps.run(changed, self._flush)
 
     async def _flush(self, volumes: Volumes) -> bool:
@@ -113,15 +113,15 @@ class CompactionWorker:
     async def _choose_volume(self, volumes: Volumes, state: _DeviceCompaction) -> bool:
         """Begins a compaction or advances a purge. Returns False if there is nothing to do."""
         device = state.device
-        share = await device.sparse_below()
+        share = await device.get_compaction_threshold()
         state.is_urgent = share > LIVE_SHARE
-        purge, shards, segment = self._local.purges.due(device), self._local.purges.shards, None
+        purge, shards, segment = self._local.purges.find_pending(device), self._local.purges.shards, None
         if purge is None or purge.waits or share > LIVE_SHARE:  # a purge needs space too
             segment = await _find_sparse(volumes, state, share)
         if segment is None:
             if purge is None or shards is None:
                 return False
-            async with self._local.piece(device.id, COPY_BYTES):
+            async with self._local.reserve_memory(device.id, COPY_BYTES):
                 segment = await purge.step(shards)
             state.is_urgent |= purge.waits
             if segment is None:
@@ -134,7 +134,7 @@ class CompactionWorker:
         if compaction is None:
             return
         try:
-            async with self._local.piece(state.device.id, COPY_BYTES):
+            async with self._local.reserve_memory(state.device.id, COPY_BYTES):
                 moved = await compaction.step()
             _COMPACTED.add(moved or 0)
             if moved is not None and self._states.get(volumes) is state:
@@ -145,12 +145,12 @@ class CompactionWorker:
 
 
 async def _find_sparse(volumes: Volumes, state: _DeviceCompaction, share: float) -> int | None:
-    """Calls `sparse_volume`, unless the device is unchanged since the last search found nothing."""
+    """Calls `choose_sparse_volume`, unless the device is unchanged since the last search found nothing."""
     tail = volumes.tail
     is_quiet = tail == state.idle_at
     if is_quiet and share <= state.settled_share:
         return None
-    segment = await sparse_volume(volumes, live_share_min=share, is_quiet=is_quiet)
+    segment = await choose_sparse_volume(volumes, live_share_min=share, is_quiet=is_quiet)
     if segment is None:
         if is_quiet:
             await volumes.run(volumes.index.shrink)
@@ -182,5 +182,5 @@ class SweptVolumes:
         await self._local.delete_copies(self.id, copies, deadline=deadline)
 
 
-def open_volumes(local: LocalFragments) -> list[Volumes]:
+def list_open_volumes(local: LocalFragments) -> list[Volumes]:
     return [device.volumes for device in local.devices() if device.state is DeviceState.OPEN]

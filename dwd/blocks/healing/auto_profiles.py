@@ -8,9 +8,9 @@ from dwd.base.blocks import StoredBlock
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
 from dwd.base.settings.declaration import TIER
-from dwd.blocks.placement.core.choice import choose, shortfall
+from dwd.blocks.placement.core.choice import choose, describe_shortfall
 from dwd.blocks.placement.core.conversion import choose_cheaper_profile, choose_required_profile, is_auto
-from dwd.blocks.placement.core.domains import Domains, survived
+from dwd.blocks.placement.core.domains import Domains, compute_tolerance
 from dwd.blocks.placement.core.profiles import Profile, parse_scheme
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.policies import class_policy, device_domains
@@ -81,9 +81,9 @@ class AutoProfiles:
             target = choose_cheaper_profile(stored, policy, domains, tier)
         if stored.fragments <= domains.devices and not self._is_enabled(owned.bucket):
             target = None
-        scheme = stored if target is None else self._store.scheme(target, row.length)
+        scheme = stored if target is None else self._store.choose_scheme(target, row.length)
         if scheme.scheme == row.profile:
-            wanted_is_unattainable = row.wanted and shortfall(parse_scheme(row.wanted), domains)
+            wanted_is_unattainable = row.wanted and describe_shortfall(parse_scheme(row.wanted), domains)
             return Conversion(scheme=stored) if wanted_is_unattainable else None
         if scheme.parity < stored.parity and not self._may_lower(row, scheme):
             return None  # only an operator lowers protection: a lost or read-only device may come back
@@ -119,5 +119,5 @@ class AutoProfiles:
             writable = [view for view in views if view and view.health is DeviceHealth.UP and view.writable]
             self._writable = (self.revision, device_domains(writable))
         up, whole = self._writable[1], self._store.domains()
-        now, best = (survived(domains, data=scheme.data, parity=scheme.parity) for domains in (up, whole))
+        now, best = (compute_tolerance(domains, data=scheme.data, parity=scheme.parity) for domains in (up, whole))
         return up.devices >= scheme.fragments and now.nodes >= best.nodes and now.zones >= best.zones

@@ -59,7 +59,7 @@ class BadFragmentWorker:
 
     async def work(self) -> Progress:
         """Raises Unavailable while a shard does not answer, because that shard might refer to a fragment."""
-        findings = self._bad_fragments.first(PAGE)
+        findings = self._bad_fragments.peek(PAGE)
         if not findings:
             return Progress.IDLE
         deadline = self._clock.monotonic() + ASK_SECONDS
@@ -76,7 +76,7 @@ class BadFragmentWorker:
             else:
                 unowned.setdefault(finding.device, []).append(finding.key)
         _ = await self._deletes.run(unowned, lambda device: self._delete(device, unowned[device]))
-        self._bad_fragments.done(findings)
+        self._bad_fragments.remove(findings)
         return Progress.BUSY if len(self._bad_fragments) else Progress.IDLE
 
     def _report_damage(self, finding: BadFragment, row: OwnedBlock) -> None:

@@ -77,9 +77,9 @@ class BundleWorker:
         """Processes one bundle in each shard that this node leads. Raises the last error at the end of a round."""
         meta = self._meta
         groups = [group for group in meta.shards() if meta.leads(group) and meta.version(group) >= schema.VERSION]
-        self._idle_groups.keep(groups)
+        self._idle_groups.retain_only(groups)
         for group in [group for group in groups if group in self._after] or groups:
-            if not self._idle_groups.holds(group, meta.position(group), self._clock.monotonic()):
+            if not self._idle_groups.is_idle(group, meta.position(group), self._clock.monotonic()):
                 try:
                     await self._rewrite_next(group)
                 except DwError as error:
@@ -98,7 +98,7 @@ class BundleWorker:
         bundle = (await self._meta.read_group(group, NextDueBundle(after=after), deadline=deadline)).bundle
         if bundle is None:
             if after == FROM_THE_START:
-                self._idle_groups.note(group, position)
+                self._idle_groups.mark_idle(group, position)
         elif self._is_old(bundle):
             self._after[group] = bundle.name
             await self._rewrite(group, bundle)
@@ -177,7 +177,7 @@ class BundleRewriter:
         except DwError:
             self.unwritable.add(bucket.name)
             raise
-        if new.not_as_wanted and _losses_survived(new) < _losses_survived(source.owned.stored):
+        if new.lacks_target_redundancy and _losses_survived(new) < _losses_survived(source.owned.stored):
             self._store.discard((new,))
             self.unwritable.add(bucket.name)
             raise Busy(

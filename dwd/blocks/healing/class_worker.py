@@ -71,10 +71,10 @@ class ClassWorker:
     async def work(self) -> Progress:
         """Processes one page of each shard that this node leads. Raises the first error once no shard has more work."""
         groups = self._catalogue.groups()
-        self._idle_groups.keep(groups)
+        self._idle_groups.retain_only(groups)
         busy, errors = False, list[DwError]()
         for group in groups:
-            if not self._idle_groups.holds(group, self._catalogue.position(group), self._clock.monotonic()):
+            if not self._idle_groups.is_idle(group, self._catalogue.position(group), self._clock.monotonic()):
                 try:
                     busy |= await self._process_page(group)
                 except DwError as error:
@@ -95,7 +95,7 @@ class ClassWorker:
         query = DueBlocks(after=after, limit=max(PAGE, 2 * self._small.size))
         page = await self._meta.read_group(group, query, deadline=self._new_deadline(CALL_SECONDS))
         if not page.blocks and after == FROM_THE_START:
-            self._idle_groups.note(group, position)
+            self._idle_groups.mark_idle(group, position)
             return False
         result = await self._handle_all(group, page.blocks)
         if result.away or result.failure:

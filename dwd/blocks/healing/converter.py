@@ -110,7 +110,7 @@ class Converter:
             return await self._clear_wanted(group, owned.stored, deadline)
         old, owner, layout = owned.stored, Owner(bucket=owned.bucket, key=owned.key), self._topology.layout()
         block = await self._choose_block_id(parse_scheme(old.profile), scheme, layout)
-        async with self._store.background.holding(memory_of(scheme, old.length), deadline=deadline, line=Converter):
+        async with self._store.background.hold(memory_of(scheme, old.length), deadline=deadline, line=Converter):
             views = await self._readers[purpose].read(old, owner=owner, offset=0, length=old.length, deadline=deadline)
             encoded = encode_block(block, scheme, b"".join(views), layout, owner)
             del views
@@ -125,7 +125,7 @@ class Converter:
         return RepairResult(
             outcome=Outcome.WHOLE,
             decoded=True,
-            written=set(enumerate(layout.places(block, scheme.fragments))),
+            written=set(enumerate(layout.assigned_devices(block, scheme.fragments))),
             read_bytes=old.length,
             written_bytes=scheme.fragments * scheme.fragment_length(old.length),
         )
@@ -143,7 +143,7 @@ class Converter:
         usable.difference_update(nearly_full)
         for _ in range(DRAWS_MAX if len(usable) >= scheme.fragments else 0):
             block = self._store.new_block_id()
-            if len(usable.intersection(layout.places(block, scheme.fragments))) == scheme.fragments:
+            if len(usable.intersection(layout.assigned_devices(block, scheme.fragments))) == scheme.fragments:
                 return block
         if nearly_full:
             raise NoSpace(
@@ -175,7 +175,7 @@ class Converter:
             crc32c=encoded.crc32c,
             layout_epoch=layout.epoch,
         )
-        places = layout.places(encoded.block, encoded.profile.fragments)
+        places = layout.assigned_devices(encoded.block, encoded.profile.fragments)
         for failure in await run_all([write_fragment(index, device) for index, device in enumerate(places)]):
             if failure is not None:
                 self._store.discard((new,))

@@ -81,12 +81,12 @@ class WalkCounts:
     tolerances: set[tuple[int, int]] = field(default_factory=set)
     """The distinct numbers of device and node failures that the blocks of one shard tolerate."""
 
-    def degrade(self, bucket: str) -> None:
+    def mark_degraded(self, bucket: str) -> None:
         """Records that the bucket has a degraded block."""
         if len(self.degraded_buckets) < BUCKETS_MAX:
             self.degraded_buckets.add(bucket)
 
-    def survive(self, bucket: str, losses: int) -> None:
+    def record_tolerance(self, bucket: str, losses: int) -> None:
         """Counts one block of the bucket that can currently survive `losses` device failures."""
         if bucket in self.survives or len(self.survives) < BUCKETS_MAX:
             self.survives.setdefault(bucket, Counter())[losses] += 1
@@ -105,7 +105,7 @@ class WalkCounts:
             return
         self._adjust_pending(row, verdict, 1)
 
-    def healed(self, row: StoredBlock, verdict: BlockNeeds) -> None:
+    def record_repair(self, row: StoredBlock, verdict: BlockNeeds) -> None:
         """Removes a healed block from the pending work."""
         self.degraded = max(0, self.degraded - verdict.degraded)
         self.at_risk = max(0, self.at_risk - verdict.at_risk)
@@ -142,7 +142,7 @@ class WalkCounts:
             self.incoming.setdefault(home, Amount()).add(sign, sign * size)
 
 
-def summed(countings: Iterable[WalkCounts]) -> WalkCounts:
+def sum_walk_counts(countings: Iterable[WalkCounts]) -> WalkCounts:
     total = WalkCounts()
     for counts in countings:
         total.add(counts)

@@ -52,7 +52,7 @@ class Remaining:
         return Remaining(blocks=self.blocks + blocks, bytes=self.bytes + size)
 
 
-async def remaining_on(
+async def count_remaining_blocks(
     meta: Shards, topology: Topology, devices: Collection[DeviceId], *, deadline: float
 ) -> Remaining:
     """Counts the live blocks on `devices`, according to the rows of all shards.

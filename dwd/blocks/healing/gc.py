@@ -118,7 +118,7 @@ class GcWorker:
         if self._after.keys() - set(groups):
             self._waiting.clear()  # another leader collects some of these rows, so nothing here would remove them
         self._after = {group: self._after.get(group, FROM_THE_START) for group in groups}
-        self._idle_groups.keep(groups)
+        self._idle_groups.retain_only(groups)
         self._seen = {group: seen for group, seen in self._seen.items() if group in self._after}
         self._passes = {group: stamps for group, stamps in self._passes.items() if group in self._after}
         for group in groups:
@@ -130,7 +130,7 @@ class GcWorker:
 
     async def _collect_page(self, group: GroupId) -> bool:
         now, position = self._clock.monotonic(), self._catalogue.position(group)
-        if self._idle_groups.holds(group, position, now):
+        if self._idle_groups.is_idle(group, position, now):
             return False
         if self._seen.get(group, (None, now))[0] != position:
             self._seen[group] = (position, now)
@@ -142,7 +142,7 @@ class GcWorker:
             group, before=before, after=self._after[group], limit=self._options.page, deadline=deadline
         )
         if not answer.rows and self._after[group] == FROM_THE_START and self._is_old(group, now):
-            self._idle_groups.note(group, position)
+            self._idle_groups.mark_idle(group, position)
         self._after[group] = answer.rows[-1].stored.block if answer.more and answer.rows else FROM_THE_START
         rows = [row for row in answer.rows if not self._is_blocked(group, row)]
         pinned = await self._find_pinned(rows)
@@ -231,7 +231,7 @@ class GcWorker:
         if layout is None:
             return None
         indexes: dict[DeviceId, set[int]] = {}
-        for index, device in enumerate(layout.places(row.block, parse_scheme(row.profile).fragments)):
+        for index, device in enumerate(layout.assigned_devices(row.block, parse_scheme(row.profile).fragments)):
             indexes.setdefault(device, set()).add(index)
         for handoff in row.handoffs:
             indexes.setdefault(handoff.device, set()).add(handoff.index)

@@ -120,7 +120,7 @@ class HealQueue:
         """Returns whether no repair is queued, running or deferred."""
         return not (self._items or self._working or self.parked)
 
-    def exposed_wait(self) -> bool:
+    def has_exposed_blocks(self) -> bool:
         """Returns whether any queued block is one failure from unreadable. If so, `take` returns only such blocks."""
         return any(rank[0] == Urgency.EXPOSED for rank in self._subqueues)
 
@@ -128,7 +128,7 @@ class HealQueue:
         """Removes and returns the most urgent batch for one shard and one target that is not `busy`.
 
         Subqueues of equal rank are served round-robin. While exposed blocks are queued, only those are returned. Each
-        item counts as in progress until `done` is called.
+        item counts as in progress until `mark_done` is called.
         """
         ranks = sorted(rank for rank in self._subqueues if not (self.moves_held and rank[0] == Urgency.MOVE))
         for rank in [rank for rank in ranks if rank[0] == Urgency.EXPOSED] or ranks:
@@ -147,10 +147,10 @@ class HealQueue:
                 return batch
         return []
 
-    def done(self, item: Item) -> None:
+    def mark_done(self, item: Item) -> None:
         self._working.discard(item.block)
 
-    def keep(self, groups: Iterable[GroupId]) -> None:
+    def retain_groups(self, groups: Iterable[GroupId]) -> None:
         """Drops the entries of all shards except `groups`, because other nodes lead them now."""
         led = set(groups)
         self.overflowed = {group: urgencies for group, urgencies in self.overflowed.items() if group in led}
@@ -159,7 +159,7 @@ class HealQueue:
         for block in [b for b, deferred in self.parked.items() if deferred.item.group not in led]:
             del self.parked[block]
 
-    def park(self, item: Item, code: str, reason: str) -> DeferredRepair:
+    def defer(self, item: Item, code: str, reason: str) -> DeferredRepair:
         """Defers a failed repair with exponential backoff."""
         previous = self.parked.pop(item.block, None)
         if len(self.parked) >= PARKED_MAX:
@@ -172,7 +172,7 @@ class HealQueue:
         )
         return deferred
 
-    def unpark(self, block: BlockId | None = None) -> int:
+    def retry_deferred(self, block: BlockId | None = None) -> int:
         """Requeues one deferred block immediately, or all if `block` is None. Returns their number."""
         self.retries += block is None
         chosen = list(self.parked) if block is None else [block] if block in self.parked else []
@@ -180,7 +180,7 @@ class HealQueue:
             _ = self.offer(self.parked.pop(block_id).item)
         return len(chosen)
 
-    def due(self) -> int:
+    def requeue_due(self) -> int:
         """Requeues the deferred blocks whose retry time has come, and returns how many were accepted."""
         now = self._clock.monotonic()
         ready = [

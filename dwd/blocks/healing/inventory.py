@@ -63,7 +63,7 @@ class Inventory:
         self._exempt: dict[GroupId, frozenset[tuple[str, ...]]] = {}
         self._readings: dict[GroupId, _Reading] = {}
 
-    def keep(self, groups: Collection[GroupId]) -> None:
+    def retain_groups(self, groups: Collection[GroupId]) -> None:
         """Drops the state of all shards except `groups`."""
         self._readings = {group: reading for group, reading in self._readings.items() if group in groups}
         self._exempt = {group: exempt for group, exempt in self._exempt.items() if group in groups}

@@ -126,7 +126,7 @@ class Presence:
             if missing:
                 names = sorted({hex_id(holders[index]) for index in missing})
                 _log.warning("fragments are missing from their devices", block=owned.stored.block.hex(), devices=names)
-                degraded.append((owned, without(owned.stored, missing)))
+                degraded.append((owned, mark_fragments_missing(owned.stored, missing)))
         return await self._commit_missing(group, degraded)
 
     def _places(self, owned: OwnedBlock, devices: Mapping[DeviceId, int]) -> dict[int, DeviceId]:
@@ -151,7 +151,7 @@ class Presence:
         ]
 
 
-def without(row: StoredBlock, gone: Collection[int]) -> StoredBlock:
+def mark_fragments_missing(row: StoredBlock, gone: Collection[int]) -> StoredBlock:
     """Returns the row with these fragments marked as missing."""
     return replace(
         row,

@@ -24,7 +24,7 @@ class PresencePasses:
         self._presence, self._passes, self._topology, self._clock = presence, passes, topology, clock
         self._rest_until: dict[GroupId, float] = {}
 
-    def keep(self, groups: Collection[GroupId]) -> None:
+    def retain_groups(self, groups: Collection[GroupId]) -> None:
         """Drops the in-memory state of all shards except `groups`. Saved progress is kept."""
         self._rest_until = {group: until for group, until in self._rest_until.items() if group in groups}
 

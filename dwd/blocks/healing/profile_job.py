@@ -33,7 +33,7 @@ from dwd.blocks.placement.core.conversion import is_auto
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.goals import policy_of
-from dwd.blocks.placement.policies import choice_on, layout_domains
+from dwd.blocks.placement.policies import choose_for_layout, layout_domains
 from dwd.blocks.placement.stored import count_tolerated_failures
 from dwd.blocks.placement.topology import Topology
 from dwd.blocks.store import ErasureBlockStore
@@ -111,7 +111,7 @@ class ProfileKind:
         present = policy_of(row, topology)
         policy, convert = requested_policy(present, arguments)
         domains, tier = layout_domains(layout), TIER.of(topology)
-        before, after = choice_on(present, layout, topology), validate(policy, domains, tier)
+        before, after = choose_for_layout(present, layout, topology), validate(policy, domains, tier)
         total = 0
         for group in self._meta.holders(row.name) if convert else ():
             total += (await self._meta.read_group(group, GetCounts(), deadline=self._new_deadline())).blocks

@@ -36,7 +36,7 @@ from dwd.blocks.healing.rebuild_messages import (
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import Kind, parse_scheme
 from dwd.blocks.placement.topology import Topology
-from dwd.blocks.reader import BlockReader, locations, mismatch
+from dwd.blocks.reader import BlockReader, contradicts_row, locations
 from dwd.runtime.budget import ByteBudget, Lease
 from dwd.runtime.concurrency import run_all
 from dwd.runtime.files import Buffer
@@ -85,7 +85,7 @@ class Rebuilder:
 
     def answers(self, device: DeviceId) -> bool:
         """Returns whether the device is up and has not recently failed a repair read."""
-        return self._readers[Purpose.REPAIR].answers(device)
+        return self._readers[Purpose.REPAIR].is_responsive(device)
 
     async def rebuild(self, order: RebuildOrder, *, deadline: float) -> RebuildReport:
         """Rebuilds the requested blocks, skipping those that cannot start promptly.
@@ -113,7 +113,7 @@ class Rebuilder:
                     _ = tasks.create_task(self._rebuild_block(run, *begun[-1], leases[-1]))
         finally:
             for lease in leases:  # a task that is cancelled before it runs gives nothing back
-                lease.give()
+                lease.release()
         await self._verify(begun, deadline)
         return RebuildReport(blocks=tuple(report for _, report in begun))
 
@@ -137,7 +137,7 @@ class Rebuilder:
             if all(target.device in run.full for target in block.make):
                 report.refusal = run.full[block.make[0].device]
                 return
-            async with self._memory.holding(_estimate_memory(block), deadline=run.deadline, line=run.purpose):
+            async with self._memory.hold(_estimate_memory(block), deadline=run.deadline, line=run.purpose):
                 contents = await self._copy(run, block, report) or await self._decode(run, block, report)
                 await run_all([self._put(run, block, report, *pair) for pair in zip(block.make, contents, strict=True)])
         except InvariantViolation:
@@ -145,7 +145,7 @@ class Rebuilder:
         except DwError as error:
             report.failure = wire.encode(error)
         finally:
-            lease.give()
+            lease.release()
 
     async def _copy(self, run: _Run, block: BlockOrder, report: RebuiltBlock) -> list[_FragmentData] | None:
         """Fetches existing copies of the requested fragments. Returns None if any is unavailable."""
@@ -167,7 +167,7 @@ class Rebuilder:
                 return None
             if (
                 fetched is None
-                or mismatch(fetched.head, row)
+                or contradicts_row(fetched.head, row)
                 or fetched.head.key != key
                 or len(fetched.content) != length
             ):

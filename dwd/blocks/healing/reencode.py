@@ -77,14 +77,14 @@ class Reencoder:
         """
         old, owner = owned.stored, Owner(bucket=owned.bucket, key=owned.key)
         budget, is_recall = self._store.background, is_remote_tier(old.profile)
-        deadline = min(deadline, budget.soon(BLOCK_COPY_SECONDS_MAX))
+        deadline = min(deadline, budget.deadline_after(BLOCK_COPY_SECONDS_MAX))
         lend_after = LEND_SECONDS if is_recall or is_remote_tier(scheme.scheme) else None  # repairs must not wait
         size = memory_of(scheme, old.length)
-        async with budget.holding(size, deadline=deadline, line=Reencoder, lend_after=lend_after):
+        async with budget.hold(size, deadline=deadline, line=Reencoder, lend_after=lend_after):
             views = await self._store.read(old, owner=owner, offset=0, length=old.length, deadline=deadline)
-            if is_recall and deadline < budget.soon(CALL_SECONDS):
+            if is_recall and deadline < budget.deadline_after(CALL_SECONDS):
                 # A slow link used up the time. The deadline may be renewed only if the block has not been collected.
-                deadline = budget.soon(BLOCK_COPY_SECONDS_MAX)
+                deadline = budget.deadline_after(BLOCK_COPY_SECONDS_MAX)
                 _ = await self._store.read(old, owner=owner, offset=0, length=1, deadline=deadline)
             stored = await self._store.store_as(b"".join(views), scheme, owner=owner, deadline=deadline)
             del views
@@ -132,7 +132,7 @@ class Reencoder:
             return await _apply_unless_gone(
                 catalogue.update_block(group, old, replace(old, wanted=""), deadline=deadline)
             )
-        scheme = self._store.better(old, owned.bucket)
+        scheme = self._store.find_better_scheme(old, owned.bucket)
         if scheme is None:
             return None
         wanted = old.wanted or old.profile

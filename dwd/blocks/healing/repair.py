@@ -30,7 +30,7 @@ from dwd.blocks.devices.fragments import CopyKey, Fragments
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.healing.batch import update_rows
 from dwd.blocks.healing.converter import Converter
-from dwd.blocks.healing.core.needs import ClusterState, cluster_state_of, maker_of
+from dwd.blocks.healing.core.needs import ClusterState, choose_rebuild_target, cluster_state_of
 from dwd.blocks.healing.gc import delete_all
 from dwd.blocks.healing.rebuild_messages import (
     BlockOrder,
@@ -45,7 +45,7 @@ from dwd.blocks.healing.reencode import Reencoder, ReencodeResult
 from dwd.blocks.healing.repair_result import Outcome, RepairResult
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import parse_scheme
-from dwd.blocks.placement.core.substitutes import substitute
+from dwd.blocks.placement.core.substitutes import choose_substitute
 from dwd.blocks.placement.topology import DeviceHealth, Topology, goal_domains
 from dwd.blocks.reader import locations
 from dwd.meta.catalogue import BlockCatalogue
@@ -178,7 +178,7 @@ class Repairer:
             except DwError as error:
                 result.fail(error)
                 continue
-            target = layout.places(owned.stored.block, parse_scheme(owned.stored.profile).fragments)
+            target = layout.assigned_devices(owned.stored.block, parse_scheme(owned.stored.profile).fragments)
             works.append(_Work(owned=owned, layout=layout, world=state, places=places, target=target, account=result))
         await self._advance(batch, works)
         return results
@@ -191,7 +191,7 @@ class Repairer:
             plan = self._plan(work)
             make = tuple(FragmentAt(index=i, device=d) for i, d in plan.wanted() if (i, d) not in work.account.written)
             if make:
-                target = maker_of(work.row, [fragment.device for fragment in make])
+                target = choose_rebuild_target(work.row, [fragment.device for fragment in make])
                 node = self._topology.local_node if work.here else self._topology.devices()[target].node
                 order = BlockOrder(owned=work.owned, make=make, unread=tuple(sorted(work.unread)))
                 orders.setdefault((node, target), []).append((work, order))
@@ -252,7 +252,7 @@ class Repairer:
             elif work.refusal is not None and not work.account.written:
                 work.account.fail(work.refusal)
             else:
-                degraded = new.not_as_wanted or not work.world.dead.isdisjoint(work.places.values())
+                degraded = new.lacks_target_redundancy or not work.world.dead.isdisjoint(work.places.values())
                 work.account.outcome = Outcome.WAITING if degraded else Outcome.WHOLE
         old_copies = await self._find_replaced_copies(changed, batch.deadline)
         errors = await update_rows(self._catalogue, batch.group, updates, deadline=batch.deadline)
@@ -261,7 +261,7 @@ class Repairer:
         for (work, _), update, error in zip(changed, updates, errors, strict=True):
             if error is None:
                 swapped.add(work.row.block)
-                work.account.outcome = Outcome.BETTER if update.new.not_as_wanted else Outcome.WHOLE
+                work.account.outcome = Outcome.BETTER if update.new.lacks_target_redundancy else Outcome.WHOLE
             elif isinstance(error, NotFound):  # block ids are never reused, so the new fragments can be deleted
                 work.account.outcome = Outcome.GONE
                 for index, device in work.account.written:
@@ -334,7 +334,7 @@ class Repairer:
         domains = goal_domains(self._topology, self._topology.goal(work.owned.bucket))
         for index, place in enumerate(final):
             if place is None:
-                chosen = substitute(
+                chosen = choose_substitute(
                     index, final, order, nodes, lambda device: self._can_write(device, work), domains=domains
                 )
                 if chosen is not None:

@@ -5,7 +5,7 @@
 The log is limited in rows and in age. Entries are buffered in memory and written in batches, off the event loop.
 A crash loses at most the last second, and nothing depends on the log.
 
-Threads: `note` runs on the event loop; `flush` and `find` run on worker threads, one at a time.
+Threads: `record` runs on the event loop; `flush` and `find` run on worker threads, one at a time.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, GroupId, hex_id, parse_hex_id
 from dwd.base.units import DAY_MS, HOUR_MS
 from dwd.runtime import changes
-from dwd.runtime.sqlite_errors import short_of
-from dwd.runtime.system_errors import shortage
+from dwd.runtime.sqlite_errors import find_exhaustion_errno
+from dwd.runtime.system_errors import build_shortage_error
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 SCHEMA_VERSION = 1
@@ -110,7 +110,7 @@ class RepairLog:
         self._lock = threading.Lock()
         self._db = _open(str(path), vfs)
 
-    def note(self, entry: Entry) -> None:
+    def record(self, entry: Entry) -> None:
         if len(self._waiting) >= WAITING_MAX:
             del self._waiting[0]
         self._waiting.append(entry)
@@ -179,9 +179,9 @@ class RepairLog:
 
 
 def _translate_error(error: apsw.Error, what: str) -> DwError:
-    resource = short_of(error)
+    resource = find_exhaustion_errno(error)
     if resource is not None:
-        return shortage(resource, "using the repair log")
+        return build_shortage_error(resource, "using the repair log")
     return StorageFailed("blocks.ledger", f"{what}: {error}")
 
 
@@ -201,7 +201,7 @@ def _open(path: str, vfs: str) -> apsw.Connection:
                     db.execute(f"PRAGMA user_version = {SCHEMA_VERSION}")
             _ = db.execute("SELECT count(*) FROM repairs").fetchone()
         except apsw.Error as error:
-            if is_retry or short_of(error) is not None:
+            if is_retry or find_exhaustion_errno(error) is not None:
                 raise _translate_error(error, "cannot open the repair log") from error
             for suffix in ("", "-wal", "-shm"):
                 Path(path + suffix).unlink(missing_ok=True)

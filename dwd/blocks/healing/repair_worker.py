@@ -19,7 +19,7 @@ from dwd.base.ids import DeviceId, GroupId
 from dwd.base.limits import BLOCK_COPY_SECONDS_MAX, CALL_SECONDS
 from dwd.blocks.healing.core.needs import Cause, Urgency
 from dwd.blocks.healing.heal_queue import HealQueue, Item
-from dwd.blocks.healing.presence import without
+from dwd.blocks.healing.presence import mark_fragments_missing
 from dwd.blocks.healing.repair import Repairer
 from dwd.blocks.healing.repair_log import Entry, RepairLog, RepairState
 from dwd.blocks.healing.repair_result import Outcome, RepairResult
@@ -128,7 +128,7 @@ class RepairWorker:
         work.
         """
         while True:
-            urgent = self._queue.exposed_wait()
+            urgent = self._queue.has_exposed_blocks()
             counts = Counter(target for target, exposed in self._batches.values() if exposed == urgent)
             per_target = TARGET_BATCHES_MAX if counts.total() < BATCHES_MAX else 1
             busy = {target for target, count in counts.items() if count >= per_target}
@@ -145,7 +145,7 @@ class RepairWorker:
             healed = [(item.owned, RepairResult(outcome=Outcome.FAILED, error=error)) for item in items]
         finally:
             for item in items:
-                self._queue.done(item)
+                self._queue.mark_done(item)
         waiting = {item.block: item for item in items}
         for owned, result in healed:
             item = waiting.pop(owned.stored.block)
@@ -156,7 +156,7 @@ class RepairWorker:
             else:
                 _ = self._queue.offer(item)
             if self._queue.retries != retries:
-                _ = self._queue.unpark(item.block)
+                _ = self._queue.retry_deferred(item.block)
         for block in waiting:  # deleted meanwhile, or another node's work now
             _ = self._queue.parked.pop(block, None)
 
@@ -168,7 +168,7 @@ class RepairWorker:
         return list(zip(current.blocks, results, strict=True))
 
     def _record_failure(self, item: Item, error: DwError, began: float) -> None:
-        deferred = self._queue.park(item, error.code, error.message)
+        deferred = self._queue.defer(item, error.code, error.message)
         self.healed.failures += 1
         _REPAIRS.add(1, cause=item.cause.value, outcome=Outcome.FAILED.value)
         _log.warning("block repair failed", block=item.block.hex(), cause=item.cause.value, error=str(error))
@@ -184,7 +184,7 @@ class RepairWorker:
         self.healed.read_bytes += result.read_bytes
         self.healed.written_bytes += result.written_bytes
         if result.outcome in {Outcome.WAITING, Outcome.BETTER}:
-            deferred = self._queue.park(item, "blocks.waiting", AWAY)
+            deferred = self._queue.defer(item, "blocks.waiting", AWAY)
             if result.outcome is Outcome.WAITING:
                 self._log_repair(item, result, began, RepairState.PARKED, AWAY, deferred.tries + 1)
                 return
@@ -196,13 +196,13 @@ class RepairWorker:
             self.healed.untold[item.cause, item.group] += result.outcome is Outcome.WHOLE
             self._log_repair(item, result, began, RepairState.DONE, result.outcome.value, 0)
         if result.outcome is Outcome.WHOLE:
-            self._walker.healed(item.group, owned)
+            self._walker.record_repair(item.group, owned)
 
     def _log_repair(
         self, item: Item, account: RepairResult, began: float, state: RepairState, reason: str, tries: int
     ) -> None:
         now = self._clock.unix_ms()
-        self._repair_log.note(
+        self._repair_log.record(
             Entry(
                 at_ms=now,
                 block=item.block,
@@ -251,7 +251,7 @@ class ReportWorker:
         waiting = deque(self._reports.take(self._page))
         while waiting:
             report = waiting.popleft()
-            old, new = report.block, without(report.block, report.indexes)
+            old, new = report.block, mark_fragments_missing(report.block, report.indexes)
             try:
                 await self._catalogue.update_block(
                     self._group_of(report.owner), old, new, deadline=self._clock.monotonic() + CALL_SECONDS

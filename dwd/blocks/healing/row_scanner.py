@@ -13,7 +13,14 @@ from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, GroupId, LogIndex, NodeId
 from dwd.blocks.healing.auto_profiles import AutoProfiles
-from dwd.blocks.healing.core.needs import BlockNeeds, ClusterState, Urgency, add_conversion, maker_of, needs_of
+from dwd.blocks.healing.core.needs import (
+    BlockNeeds,
+    ClusterState,
+    Urgency,
+    add_conversion,
+    assess_block,
+    choose_rebuild_target,
+)
 from dwd.blocks.healing.counts import WalkCounts
 from dwd.blocks.healing.heal_queue import HealQueue, Item
 from dwd.blocks.healing.inventory import Candidate
@@ -116,8 +123,10 @@ class RowScanner:
             where = locations(self.topology, row)
         except Unavailable:
             return None
-        target = self.topology.layout().places(row.block, fragments)
-        return needs_of(row, where, layout.places(row.block, fragments), target, world, nodes or self._map_nodes())
+        target = self.topology.layout().assigned_devices(row.block, fragments)
+        return assess_block(
+            row, where, layout.assigned_devices(row.block, fragments), target, world, nodes or self._map_nodes()
+        )
 
     def include_conversion(self, owned: OwnedBlock, needs: BlockNeeds, walk: Walk) -> BlockNeeds:
         """Adds any currently possible `auto` conversion to `needs`, and records a required one in the walk."""
@@ -146,15 +155,15 @@ class RowScanner:
         if needs is None:
             walk.counting.degraded += 1
             walk.counting.at_risk += 1
-            walk.counting.survive(owned.bucket, UNREADABLE)
-            walk.counting.degrade(owned.bucket)
+            walk.counting.record_tolerance(owned.bucket, UNREADABLE)
+            walk.counting.mark_degraded(owned.bucket)
             return False
         needs = self.include_conversion(owned, needs, walk)
         since_ms = self._find_degraded_since(row, walk, needs) if needs.degraded else self.clock.unix_ms()
         walk.counting.count(row, needs, since_ms)
-        walk.counting.survive(owned.bucket, needs.survives)
+        walk.counting.record_tolerance(owned.bucket, needs.survives)
         if needs.degraded:
-            walk.counting.degrade(owned.bucket)
+            walk.counting.mark_degraded(owned.bucket)
         if not needs.advance and needs.cause is not None and walk.urgency in {None, needs.urgency}:
             homes = [home for _, _, home in needs.moves]
             item = Item(
@@ -164,9 +173,9 @@ class RowScanner:
                 urgency=needs.urgency,
                 margin=needs.margin,
                 since_ms=since_ms,
-                target=maker_of(row, homes) if homes else None,
+                target=choose_rebuild_target(row, homes) if homes else None,
             )
-            walk.met_unmarked_work |= not row.not_as_wanted
+            walk.met_unmarked_work |= not row.lacks_target_redundancy
             _ = self.queue.offer(item)
         return needs.advance
 

@@ -25,7 +25,7 @@ from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.placement.core.profiles import Kind, Profile, parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.topology import Topology
-from dwd.blocks.reader import locations, mismatch
+from dwd.blocks.reader import contradicts_row, locations
 from dwd.blocks.reports import Reports
 from dwd.blocks.store import memory_of
 from dwd.meta.catalogue import BlockCatalogue
@@ -121,10 +121,10 @@ class SampleWorker:
 
     async def _verify_within_budget(self, owned: OwnedBlock) -> None:
         size = SAMPLE_FACTOR * memory_of(parse_scheme(owned.stored.profile), owned.stored.length)
-        async with self._memory.holding(size, deadline=self._memory.soon(BLOCK_SECONDS), line=SampleWorker):
-            _ = await self.prove(owned)
+        async with self._memory.hold(size, deadline=self._memory.deadline_after(BLOCK_SECONDS), line=SampleWorker):
+            _ = await self.verify_block(owned)
 
-    async def prove(self, owned: OwnedBlock) -> bool:
+    async def verify_block(self, owned: OwnedBlock) -> bool:
         """Verifies the block, reports bad fragments, and returns whether it passed.
 
         Raises Unavailable if the layout is unknown.
@@ -146,12 +146,12 @@ class SampleWorker:
                 continue
             except DwError:
                 continue  # repair handles a device that stays unavailable
-            if mismatch(fetched.head, row):
+            if contradicts_row(fetched.head, row):
                 sample.bad.append(index)
             else:
                 sample.sound[index] = fetched.content
         if len(sample.sound) >= scheme.data:
-            mismatched = odd_fragments(scheme, sample.sound, row.length, row.crc32c)
+            mismatched = find_mismatched_fragments(scheme, sample.sound, row.length, row.crc32c)
             if mismatched is None:
                 _SAMPLED.add(1, outcome="undecided")
                 _log.error(
@@ -167,7 +167,7 @@ class SampleWorker:
         return not sample.bad
 
 
-def odd_fragments(scheme: Profile, sound: dict[int, Buffer], length: int, crc: int) -> list[int] | None:
+def find_mismatched_fragments(scheme: Profile, sound: dict[int, Buffer], length: int, crc: int) -> list[int] | None:
     """Returns the individually intact fragments that do not belong to the block with checksum `crc`.
 
     Returns None if that cannot be determined. It never guesses, because a reported fragment is discarded.

@@ -52,7 +52,7 @@ class VerifyProgress:
     def decode(cls, encoded: bytes) -> VerifyProgress:
         return cls(**json.loads(encoded)) if encoded else cls()
 
-    def facts(self) -> str:
+    def to_result_json(self) -> str:
         """Returns the counts as JSON, for `JobInfo.result`."""
         counts = dataclasses.asdict(self) | {"blocks_total": self.blocks_done, "finished": True}
         del counts["group"], counts["after"]
@@ -110,7 +110,7 @@ class VerifyKind:
                 continue
             tally = tally if group == tally.group else replace(tally, group=group, after="")
             tally = await self._count_shard(job, group, tally, verify=verify)
-        job.conclude(tally.facts())
+        job.conclude(tally.to_result_json())
         await job.report(done=tally.blocks_done, total=tally.blocks_done, cursor=tally.encode())
 
     async def _count_shard(

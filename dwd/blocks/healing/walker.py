@@ -22,13 +22,13 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, GroupId, LogIndex
 from dwd.base.units import DAY_SECONDS
 from dwd.blocks.healing.core.needs import BlockNeeds, ClusterState, Urgency, cluster_state_of
-from dwd.blocks.healing.counts import BUCKETS_MAX, HealthCounts, Protection, WalkCounts, summed
+from dwd.blocks.healing.counts import BUCKETS_MAX, HealthCounts, Protection, WalkCounts, sum_walk_counts
 from dwd.blocks.healing.heal_queue import QUEUE_MAX, HealQueue
 from dwd.blocks.healing.inventory import Inventory, ShardInventory
 from dwd.blocks.healing.presence import Presence
 from dwd.blocks.healing.presence_passes import PresencePasses
 from dwd.blocks.healing.row_scanner import PAGE_SECONDS, REST_SHARE, RowScanner, Walk
-from dwd.blocks.placement.core.domains import survived
+from dwd.blocks.placement.core.domains import compute_tolerance
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.policies import layout_domains
 from dwd.blocks.placement.topology import Topology
@@ -105,15 +105,15 @@ class Walker:
         self._shards: dict[GroupId, _Shard] = {}
         self._seen: tuple[frozenset[DeviceId], int] = (frozenset(), 0)
 
-    def tally(self) -> HealthCounts:
+    def get_health_counts(self) -> HealthCounts:
         """Returns the degraded and at-risk block totals from the last count of each shard that this node leads."""
-        total = self.counting()
+        total = self.sum_counts()
         return HealthCounts(degraded=total.degraded, at_risk=total.at_risk)
 
-    def counting(self) -> WalkCounts:
+    def sum_counts(self) -> WalkCounts:
         """Sums the latest counts of all shards led here. Single-copy blocks awaiting conversion count as at risk."""
         walks = self._list_counted()
-        total = summed(walk.counting for walk in walks)
+        total = sum_walk_counts(walk.counting for walk in walks)
         for walk in walks:
             stored = self._get_inventory(walk.group)
             total.blocks += max(0, stored.schemes.total() - walk.counting.blocks)
@@ -122,7 +122,7 @@ class Walker:
 
     def summarize_protection(self) -> Protection:
         """Returns the failure tolerance of the blocks in this node's shards, from cached counts."""
-        total = Protection(is_recounting=bool(self._shards and self.uncounted()))
+        total = Protection(is_recounting=bool(self._shards and self.list_uncounted_shards()))
         if not self._shards:
             return total
         world, domains = self._read_cluster_state(), layout_domains(self._topology.layout())
@@ -139,11 +139,15 @@ class Walker:
             )
             total.tolerances |= walk.counting.tolerances
             for scheme in stored.schemes:  # the blocks that the count skipped, or that were written since
-                nodes = scheme.parity if walk.full else survived(domains, data=scheme.data, parity=scheme.parity).nodes
+                nodes = (
+                    scheme.parity
+                    if walk.full
+                    else compute_tolerance(domains, data=scheme.data, parity=scheme.parity).nodes
+                )
                 total.tolerances.add((scheme.parity, nodes))
         return total
 
-    def survival(self, bucket: str) -> list[Survival]:
+    def get_failure_tolerance(self, bucket: str) -> list[Survival]:
         """Returns the failure tolerance of the bucket's blocks in each shard that this node leads."""
         world, now = self._read_cluster_state(), self._clock.monotonic()
         reports = []
@@ -160,31 +164,31 @@ class Walker:
                 reports.append(Survival(group=group))
         return reports
 
-    def uncounted(self) -> tuple[GroupId, ...]:
-        """Returns the shards led here that `counting` omits, because their first count has not finished."""
+    def list_uncounted_shards(self) -> tuple[GroupId, ...]:
+        """Returns the shards led here that `sum_counts` omits, because their first count has not finished."""
         return tuple(group for group in self._catalogue.groups() if self._get_counted(group) is None)
 
-    def walking(self) -> tuple[int, int]:
+    def get_scan_progress(self) -> tuple[int, int]:
         """Returns the number of running passes over all rows, and the rows that they have seen."""
         walks = (walk for shard in self._shards.values() for walk in (shard.count, shard.refill, shard.presence))
         full = [walk for walk in walks if walk is not None and walk.full]
         return len(full), sum(walk.counting.blocks for walk in full)
 
-    def healed(self, group: GroupId, row: OwnedBlock | StoredBlock) -> None:
+    def record_repair(self, group: GroupId, row: OwnedBlock | StoredBlock) -> None:
         """Removes a repaired block from the counts, without waiting for the next pass."""
         shard, stored = self._shards.get(group), row.stored if isinstance(row, OwnedBlock) else row
-        if shard is None or (needs := self.verdict(stored)) is None:
+        if shard is None or (needs := self.assess(stored)) is None:
             return
         running = shard.count if shard.count is not None and shard.count.has_passed(stored.block) else None
         for walk in filter(None, (shard.counted, running)):
             counted = self._scanner.include_conversion(row, needs, walk) if isinstance(row, OwnedBlock) else needs
-            walk.counting.healed(stored, counted)
+            walk.counting.record_repair(stored, counted)
 
-    def dropped(self, group: GroupId) -> None:
+    def schedule_refill(self, group: GroupId) -> None:
         """Schedules a refill for the shard, after the caller dropped a block that it took from the queue."""
         self._queue.overflowed.setdefault(group, set()).update(Urgency)
 
-    def verdict(self, row: StoredBlock) -> BlockNeeds | None:
+    def assess(self, row: StoredBlock) -> BlockNeeds | None:
         """Returns the block's current repair needs, or None if this node does not know its layout."""
         return self._scanner.assess(row, self._read_cluster_state())
 
@@ -200,7 +204,7 @@ class Walker:
         world, groups = self._read_cluster_state(), self._catalogue.groups()
         self._retain_shards(groups)
         self._retry_deferred(world)
-        _ = self._queue.due()
+        _ = self._queue.requeue_due()
         busy = False
         for shard in self._shards.values():
             if self._inventory is not None:
@@ -344,14 +348,14 @@ class Walker:
         """Forgets the shards that are now led elsewhere, because this node misses their changes."""
         self._shards = {group: self._shards.get(group) or _Shard(group=group) for group in groups}
         self._presence.keep(groups)
-        self._presence_passes.keep(groups)
-        self._queue.keep(groups)
+        self._presence_passes.retain_groups(groups)
+        self._queue.retain_groups(groups)
         if self._inventory is not None:
-            self._inventory.keep(groups)
+            self._inventory.retain_groups(groups)
 
     def _retry_deferred(self, world: ClusterState) -> None:
         """Retries deferred repairs as soon as a device returns or the layout changes."""
         up = frozenset(self._topology.devices()) - world.down
         if up - self._seen[0] or world.epoch != self._seen[1]:
-            _ = self._queue.unpark()
+            _ = self._queue.retry_deferred()
         self._seen = (up, world.epoch)

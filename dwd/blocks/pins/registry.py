@@ -64,7 +64,7 @@ class Pin:
             self._ids = BlockIds(self._extents)
         return (self._ids.select(sorted_ids) | in_rest) - (self._disposed or set())
 
-    def dispose(self, blocks: set[BlockId]) -> None:
+    def unpin(self, blocks: set[BlockId]) -> None:
         """Stops pinning these blocks."""
         if self._disposed is None:
             self._disposed = set()
@@ -131,7 +131,7 @@ class PinRegistry:
         for pin in self.active:
             needed = pin.select(sorted_ids, listed[pin.rest] if pin.rest else set())
             if needed and any(map(pin.reads_from, query.disposed_buckets)):
-                pin.dispose(needed)
+                pin.unpin(needed)
             else:
                 pinned |= needed
         return tuple(pinned)

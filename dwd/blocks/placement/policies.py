@@ -8,7 +8,7 @@ from dataclasses import replace
 from dwd.base.policy import Policy
 from dwd.base.settings.declaration import TIER, Stored
 from dwd.blocks.placement.core import classes
-from dwd.blocks.placement.core.choice import Choice, choose, shortfall
+from dwd.blocks.placement.core.choice import Choice, choose, describe_shortfall
 from dwd.blocks.placement.core.conversion import choose_cheaper_profile, choose_required_profile
 from dwd.blocks.placement.core.domains import Domains, domains_of
 from dwd.blocks.placement.core.layout import Layout
@@ -35,7 +35,7 @@ def class_remote_tier(storage_class: str, stored: Stored) -> str:
     return scheme if is_remote_tier(scheme) else ""
 
 
-def choice_on(policy: Policy, layout: Layout, stored: Stored) -> Choice:
+def choose_for_layout(policy: Policy, layout: Layout, stored: Stored) -> Choice:
     """Resolves the policy to a profile for this layout. Raises InvalidArgument blocks.unknown_profile."""
     return choose(policy, layout_domains(layout), TIER.of(stored))
 
@@ -61,7 +61,9 @@ def predict_drain_conversions(loads: Collection[Load], after: Layout) -> tuple[L
     domains = layout_domains(after)
     return tuple(
         replace(load, converted=None)
-        if load.converted and load.converted.parity > load.profile.parity and not shortfall(load.profile, domains)
+        if load.converted
+        and load.converted.parity > load.profile.parity
+        and not describe_shortfall(load.profile, domains)
         else load
         for load in predict_conversions(loads, after)
     )

@@ -17,7 +17,7 @@ from dwd.blocks.placement.core.movement import Load
 from dwd.blocks.placement.core.profiles import Profile, parse_scheme, scheme_for
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.goals import policy_of
-from dwd.blocks.placement.policies import choice_on
+from dwd.blocks.placement.policies import choose_for_layout
 from dwd.blocks.placement.settings import AUTO_CONVERT
 from dwd.blocks.placement.topology import DeviceHealth, Topology
 from dwd.meta.client import MetaClient
@@ -76,7 +76,7 @@ async def stored_by_profile(meta: MetaClient, layout: Layout, *, deadline: float
 def make_empty_load(policy: Policy, layout: Layout, settings: Stored) -> Load:
     """Returns a load without data for the profile that new blocks of the policy get."""
     auto = replace(policy, tier=policy.tier or TIER.of(settings)) if is_auto(policy) else None
-    return Load(profile=choice_on(policy, layout, settings).profile, data_bytes=0, auto=auto)
+    return Load(profile=choose_for_layout(policy, layout, settings).profile, data_bytes=0, auto=auto)
 
 
 def count_tolerated_failures(holdings: Iterable[Holding], topology: Topology) -> int | None:
@@ -91,7 +91,7 @@ def count_tolerated_failures(holdings: Iterable[Holding], topology: Topology) ->
     return max(0, min(spare)) if kinds else None
 
 
-def single_copy_buckets(view: ControlView, topology: Topology) -> int:
+def count_single_copy_buckets(view: ControlView, topology: Topology) -> int:
     """Counts the buckets whose profile, on the newest layout, has no redundancy."""
     try:
         layout = topology.layout()
@@ -99,4 +99,6 @@ def single_copy_buckets(view: ControlView, topology: Topology) -> int:
         return 0
     settings = view.topology()
     policies = Counter(policy_of(row, settings) for row in view.buckets())
-    return sum(count for policy, count in policies.items() if not choice_on(policy, layout, settings).profile.parity)
+    return sum(
+        count for policy, count in policies.items() if not choose_for_layout(policy, layout, settings).profile.parity
+    )

@@ -46,11 +46,11 @@ class DeviceView:
     """Takes new fragments while it is UP: it is neither draining nor read-only."""
 
     @property
-    def placed(self) -> bool:
+    def is_placeable(self) -> bool:
         """Whether new layouts include the device. Being down is not enough to exclude it."""
         return self.writable and self.weight > 0 and self.health is not DeviceHealth.LOST
 
-    def placement(self) -> LayoutDevice:
+    def to_layout_device(self) -> LayoutDevice:
         return LayoutDevice(device=self.device, node=self.node, weight=self.weight, zone=self.zone, rack=self.rack)
 
 
@@ -84,4 +84,4 @@ def goal_domains(topology: Topology, goal: Goal) -> dict[DeviceId, Hashable]:
 
 def layout_devices(views: Sequence[DeviceView]) -> list[LayoutDevice]:
     """Returns the devices that a new layout includes."""
-    return [view.placement() for view in views if view.placed]
+    return [view.to_layout_device() for view in views if view.is_placeable]

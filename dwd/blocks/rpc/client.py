@@ -85,9 +85,9 @@ class FragmentClient(ABC):
         self._inflight: dict[tuple[NodeId, StreamSet], ByteBudget] = {}
 
     def put(self, node: NodeId, fragment: PutFragment, *, deadline: float) -> Awaitable[None]:
-        request = wire.put_request(fragment, self._left_ms(deadline))
+        request = wire.encode_put_request(fragment, self._left_ms(deadline))
         bulk = len(fragment.content)
-        traced = _Traced.begun("write", node, fragment.device)
+        traced = _Traced.start_span("write", node, fragment.device)
         return self._send(
             node, fragment.device, request, _decode_empty, deadline, fragment.purpose, bulk=bulk, traced=traced
         )
@@ -103,34 +103,34 @@ class FragmentClient(ABC):
         deadline: float,
         purpose: Purpose = Purpose.CLIENT,
     ) -> Awaitable[Fetched]:
-        request = wire.get_request(device, key, offset, length, self._left_ms(deadline), purpose)
+        request = wire.encode_get_request(device, key, offset, length, self._left_ms(deadline), purpose)
         bulk = min(length, BLOCK_BYTES)
-        if traced := _Traced.begun("read", node, device):
-            request = wire.traced(request)
+        if traced := _Traced.start_span("read", node, device):
+            request = wire.mark_traced(request)
         return self._send(
             node, device, request, wire.decode_fetched, deadline, purpose, bulk=bulk, answer_bytes=bulk, traced=traced
         )
 
     async def delete(self, node: NodeId, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
-        request = wire.delete_request(device, keys, self._left_ms(deadline))
+        request = wire.encode_delete_request(device, keys, self._left_ms(deadline))
         await self._send(node, device, request, _decode_empty, deadline, Purpose.REPAIR)
 
     async def delete_copies(
         self, node: NodeId, device: DeviceId, copies: Sequence[CopyKey], *, deadline: float
     ) -> None:
-        request = wire.copies_request(device, copies, self._left_ms(deadline))
+        request = wire.encode_copies_request(device, copies, self._left_ms(deadline))
         await self._send(node, device, request, _decode_empty, deadline, Purpose.REPAIR)
 
     async def delete_leftovers(
         self, node: NodeId, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float
     ) -> None:
-        request = wire.leftovers_request(device, keys, self._left_ms(deadline))
+        request = wire.encode_leftovers_request(device, keys, self._left_ms(deadline))
         await self._send(node, device, request, _decode_empty, deadline, Purpose.REPAIR)
 
     async def held(
         self, node: NodeId, device: DeviceId, blocks: Sequence[BlockId], *, verify: bool, deadline: float
     ) -> tuple[HeldFragment, ...]:
-        request = wire.held_request(device, blocks, self._left_ms(deadline), verify=verify)
+        request = wire.encode_held_request(device, blocks, self._left_ms(deadline), verify=verify)
         size_max = wire.held_bytes_max(len(blocks))
         return await self._send(
             node, device, request, wire.decode_held_response, deadline, Purpose.REPAIR, answer_bytes=size_max
@@ -139,7 +139,7 @@ class FragmentClient(ABC):
     async def purge(
         self, node: NodeId, device: DeviceId, order: int, buckets: frozenset[str], *, deadline: float
     ) -> int:
-        request = wire.purge_request(device, order, buckets, self._left_ms(deadline))
+        request = wire.encode_purge_request(device, order, buckets, self._left_ms(deadline))
         return await self._send(node, device, request, wire.decode_purge_response, deadline, Purpose.REPAIR)
 
     @abstractmethod
@@ -182,7 +182,7 @@ class FragmentClient(ABC):
                 if traced is not None:
                     traced.span.end(error)
                 if lease is not None:
-                    lease.give()
+                    lease.release()
                 raise
             return _Answer(response, send, decode, lease, traced)
 
@@ -193,7 +193,7 @@ class FragmentClient(ABC):
         async def wait_and_start() -> T:
             return await start(await budget.take(size, deadline=deadline, line=device))
 
-        lease = budget.take_now(size, line=device)
+        lease = budget.try_take(size, line=device)
         return wait_and_start() if lease is None else start(lease)
 
     def _get_budget(self, node: NodeId, streams: StreamSet) -> ByteBudget:
@@ -250,7 +250,7 @@ class _Traced(NamedTuple):
     device: DeviceId
 
     @classmethod
-    def begun(cls, operation: str, node: NodeId, device: DeviceId) -> _Traced | None:
+    def start_span(cls, operation: str, node: NodeId, device: DeviceId) -> _Traced | None:
         span = tracing.begin("blocks.fragment")
         if span is None:
             return None
@@ -263,8 +263,10 @@ class _Traced(NamedTuple):
             return
         self.span.end()
         if (microseconds := wire.device_microseconds(outcome)) is not None:
-            on_device = tracing.took(f"device.{self.operation}", microseconds, device=hex_id(self.device))
-            self.span.adopt(on_device, node=self.node)
+            on_device = tracing.encode_duration_span(
+                f"device.{self.operation}", microseconds, device=hex_id(self.device)
+            )
+            self.span.attach_remote_spans(on_device, node=self.node)
 
 
 class _Answer(asyncio.Future[T]):
@@ -293,7 +295,7 @@ class _Answer(asyncio.Future[T]):
                 self._response.add_done_callback(partial(self._on_response, send))
                 return
         if self._lease is not None:
-            self._lease.give()
+            self._lease.release()
         if self.cancelled():
             _ = asked.cancelled() or asked.exception()  # else asyncio logs an error that nobody wants any more
             return

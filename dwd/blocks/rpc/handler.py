@@ -69,7 +69,7 @@ class FragmentHandler:
                 failures = await self.local.put_many(fragments, deadline=self.deadline(left_ms))
         except DwError as error:
             failures = [error for _ in fragments]
-        success = wire.put_response(self.clock.monotonic() - began)
+        success = wire.encode_put_response(self.clock.monotonic() - began)
         return [success if error is None else wire.error_response(error) for error in failures]
 
     @contextmanager
@@ -90,11 +90,11 @@ class FragmentHandler:
         fetched = await self.local.get(
             request.device, key, offset=offset, length=length, deadline=self.deadline(request.left_ms), purpose=purpose
         )
-        return self.fetched(request, fetched, began)
+        return self.build_get_response(request, fetched, began)
 
-    def fetched(self, request: wire.Request, got: Fetched, began: float) -> Pieces:
+    def build_get_response(self, request: wire.Request, got: Fetched, began: float) -> Pieces:
         """Encodes the response to a read that started at the monotonic time `began`."""
-        return wire.get_response(got, self.clock.monotonic() - began if wire.is_traced(request) else None)
+        return wire.encode_get_response(got, self.clock.monotonic() - began if wire.is_traced(request) else None)
 
     async def _execute(self, request: wire.Request) -> Pieces:
         deadline = self.deadline(request.left_ms)
@@ -113,10 +113,12 @@ class FragmentHandler:
             case wire.Op.HELD:
                 blocks, verify = wire.decode_held(request)
                 held = await self.local.held(request.device, blocks, verify=verify, deadline=deadline)
-                return wire.held_response(held)
+                return wire.encode_held_response(held)
             case wire.Op.PURGE:
                 order, buckets = wire.decode_purge(request)
-                return wire.purge_response(await self.local.purge(request.device, order, buckets, deadline=deadline))
+                return wire.encode_purge_response(
+                    await self.local.purge(request.device, order, buckets, deadline=deadline)
+                )
 
     def deadline(self, left_ms: int) -> float:
         return self.clock.monotonic() + left_ms / 1000
@@ -166,7 +168,7 @@ class _Requests:
                     case wire.Op.GET:
                         self._get(call, request, stream)
                     case _:
-                        stream.carry_out(call, partial(self._server.answer, request, call.size))
+                        stream.respond_in_task(call, partial(self._server.answer, request, call.size))
             except (DwError, struct.error) as error:
                 stream.fail(call, error)
         repairs: list[list[_Put]] = []
@@ -185,9 +187,9 @@ class _Requests:
             self._serves_clients = True
             began = self._server.clock.monotonic()
             if (cached := self._server.local.cached(request.device, key, offset, length)) is not None:
-                stream.answer(call, self._server.fetched(request, cached, began))
+                stream.answer(call, self._server.build_get_response(request, cached, began))
                 return
-        stream.carry_out(call, partial(self._server.get, request))
+        stream.respond_in_task(call, partial(self._server.get, request))
 
     async def _start_repairs(self, groups: Sequence[list[_Put]], stream: Stream) -> None:
         """Starts repair writes as the memory budget allows.

@@ -77,7 +77,7 @@ class Request(NamedTuple):
     body: memoryview
 
 
-def put_request(fragment: PutFragment, left_ms: int) -> list[Buffer]:
+def encode_put_request(fragment: PutFragment, left_ms: int) -> list[Buffer]:
     head = _REQUEST.pack(Op.PUT, fragment.device, left_ms) + _PUT.pack(
         fragment.purpose,
         fragment.layout_epoch,
@@ -88,35 +88,35 @@ def put_request(fragment: PutFragment, left_ms: int) -> list[Buffer]:
     return [head, fragment.head, fragment.content]
 
 
-def get_request(
+def encode_get_request(
     device: DeviceId, key: FragmentKey, offset: int, length: int, left_ms: int, purpose: Purpose = Purpose.CLIENT
 ) -> list[Buffer]:
     return [_REQUEST.pack(Op.GET, device, left_ms) + _GET.pack(key.block, key.index, offset, length, purpose)]
 
 
-def traced(get: list[Buffer]) -> list[Buffer]:
+def mark_traced(get: list[Buffer]) -> list[Buffer]:
     """Adds a flag to an encoded GET that asks for the time spent on the device."""
     return [*get, b"\1"]
 
 
-def delete_request(device: DeviceId, keys: Sequence[FragmentKey], left_ms: int) -> list[Buffer]:
+def encode_delete_request(device: DeviceId, keys: Sequence[FragmentKey], left_ms: int) -> list[Buffer]:
     return [_REQUEST.pack(Op.DELETE, device, left_ms), encode_keys(keys)]
 
 
-def leftovers_request(device: DeviceId, keys: Sequence[FragmentKey], left_ms: int) -> list[Buffer]:
+def encode_leftovers_request(device: DeviceId, keys: Sequence[FragmentKey], left_ms: int) -> list[Buffer]:
     return [_REQUEST.pack(Op.LEFTOVERS, device, left_ms), encode_keys(keys)]
 
 
-def copies_request(device: DeviceId, copies: Sequence[CopyKey], left_ms: int) -> list[Buffer]:
+def encode_copies_request(device: DeviceId, copies: Sequence[CopyKey], left_ms: int) -> list[Buffer]:
     packed = b"".join(_COPY.pack(c.key.block, c.key.index, c.copy) for c in copies)
     return [_REQUEST.pack(Op.COPIES, device, left_ms), packed]
 
 
-def held_request(device: DeviceId, blocks: Sequence[BlockId], left_ms: int, *, verify: bool) -> list[Buffer]:
+def encode_held_request(device: DeviceId, blocks: Sequence[BlockId], left_ms: int, *, verify: bool) -> list[Buffer]:
     return [_REQUEST.pack(Op.HELD, device, left_ms), b"\1" if verify else b"\0", *blocks]
 
 
-def purge_request(device: DeviceId, order: int, buckets: frozenset[str], left_ms: int) -> list[Buffer]:
+def encode_purge_request(device: DeviceId, order: int, buckets: frozenset[str], left_ms: int) -> list[Buffer]:
     return [_REQUEST.pack(Op.PURGE, device, left_ms), _ORDER.pack(order), "\n".join(sorted(buckets)).encode()]
 
 
@@ -187,7 +187,7 @@ def decode_purge(request: Request) -> tuple[int, frozenset[str]]:
     return order, frozenset(bytes(request.body[_ORDER.size :]).decode(errors="replace").split("\n"))
 
 
-def purge_response(left: int) -> list[Buffer]:
+def encode_purge_response(left: int) -> list[Buffer]:
     return [_OK + _LENGTH.pack(left)]
 
 
@@ -199,11 +199,11 @@ def done_response() -> list[Buffer]:
     return [_OK]
 
 
-def put_response(seconds: float) -> list[Buffer]:
+def encode_put_response(seconds: float) -> list[Buffer]:
     return [_OK + _encode_microseconds(seconds)]
 
 
-def get_response(fetched: Fetched, seconds: float | None = None) -> list[Buffer]:
+def encode_get_response(fetched: Fetched, seconds: float | None = None) -> list[Buffer]:
     """Encodes a GET response. `seconds` is the device's time, and is given only for a traced request."""
     status = _OK if seconds is None else _TIMED + _encode_microseconds(seconds)
     return [status, _LENGTH.pack(fetched.head.size), fetched.head.raw, fetched.content]
@@ -226,7 +226,7 @@ def device_microseconds(response: memoryview) -> int | None:
     return None
 
 
-def held_response(held: Sequence[HeldFragment]) -> list[Buffer]:
+def encode_held_response(held: Sequence[HeldFragment]) -> list[Buffer]:
     return [_OK, *(_HELD.pack(h.key.block, h.key.index, h.length, _SOUND.index(h.sound), h.copy) for h in held)]
 
 

@@ -15,7 +15,7 @@ from dwd.base.errors import Conflict, SafetyRefused, Unavailable
 from dwd.base.ids import DeviceId, LayoutEpoch
 from dwd.base.policy import Goal
 from dwd.base.units import counted, format_bytes
-from dwd.blocks.healing.drain_progress import Remaining, remaining_on
+from dwd.blocks.healing.drain_progress import Remaining, count_remaining_blocks
 from dwd.blocks.placement.core import risk
 from dwd.blocks.placement.core.layout import Layout, encode_layout
 from dwd.blocks.placement.core.movement import Load, Movement
@@ -24,10 +24,16 @@ from dwd.blocks.placement.policies import describe_conversions
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView, layout_devices
 from dwd.cluster.decommission.core.goals import goals_lost
-from dwd.cluster.decommission.device_facts import decode_device, device_of, encode_device, named
+from dwd.cluster.decommission.device_facts import decode_device, device_of, encode_device, format_device_name
 from dwd.cluster.decommission.downloads import wait_for_downloads
 from dwd.cluster.decommission.gather import ASK_SECONDS, Survey
-from dwd.cluster.decommission.mover import POLL_SECONDS, POLL_SHARE, READ_SECONDS, STALL_SECONDS, repair_blocker
+from dwd.cluster.decommission.mover import (
+    POLL_SECONDS,
+    POLL_SHARE,
+    READ_SECONDS,
+    STALL_SECONDS,
+    describe_repair_blocker,
+)
 from dwd.meta.core.control.commands import ApplyLayout, SetDeviceDraining
 from dwd.meta.core.control.nodes import FINAL_STATES
 from dwd.meta.core.control.queries import GetTopology
@@ -47,8 +53,10 @@ class DeviceDrainKind:
         topology = self._survey.meta.view.topology()
         row = device_of(topology, arguments)
         if row.state in FINAL_STATES:
-            raise Conflict("device.gone", f"{named(topology, row)} is {row.state.name.lower()} and stores no data")
-        held = await remaining(self._survey, row.device)
+            raise Conflict(
+                "device.gone", f"{format_device_name(topology, row)} is {row.state.name.lower()} and stores no data"
+            )
+        held = await count_remaining_data(self._survey, row.device)
         targets = [view for view in self._survey.topology.devices().values() if _can_receive_from(view, row.device)]
         if not targets:
             raise SafetyRefused("device.no_other", "no other device accepts data", hint="add a device or a node first")
@@ -62,13 +70,17 @@ class DeviceDrainKind:
             movement, conversions = Movement(present, after, loads), describe_conversions(loads)
             stuck = _check_width(loads, len(after.devices))
             warnings += stuck
-            warnings += () if stuck and not conversions else await self._survey.aside(partial(risk.refusals, movement))
+            warnings += (
+                ()
+                if stuck and not conversions
+                else await self._survey.aside(partial(risk.list_refusal_reasons, movement))
+            )
             if conversions:
                 spaces = await self._survey.fleet.spaces()
                 stored = await self._survey.aside(lambda: movement.bytes_after)
                 needed_bytes = sum(size - spaces[device].used for device, size in stored.items() if device in spaces)
         warnings = await self._check_space(targets, needed_bytes, force=force) + warnings
-        name = named(topology, row)
+        name = format_device_name(topology, row)
         return JobPlan(
             steps=("stop giving it anything new", "move its data"),
             lines=(
@@ -127,7 +139,7 @@ class DeviceDrainKind:
         await self._move(job, device, name)
 
     async def _require_draining(self, device: DeviceId, name: str) -> None:
-        row = await row_now(self._survey, device)
+        row = await read_device_row(self._survey, device)
         if row is None or not row.draining:
             raise Conflict("device.taken_back", f"{name} was undrained while the job was running")
 
@@ -157,7 +169,7 @@ class DeviceDrainKind:
             before = clock.monotonic()
             await self._require_draining(device, name)
             await self._remove_from_layout(job, device)
-            left = await remaining(self._survey, device)
+            left = await count_remaining_data(self._survey, device)
             now = clock.monotonic()
             total = max(total, left.bytes)
             if least is None or left.bytes < least:
@@ -170,7 +182,7 @@ class DeviceDrainKind:
             blocker = f"a layout without {name}" if placed else ""
             if not placed and now - moved_at >= STALL_SECONDS:
                 targets = [view for view in self._survey.topology.devices().values() if _can_receive_from(view, device)]
-                blocker = repair_blocker(len(targets))
+                blocker = describe_repair_blocker(len(targets))
             await job.report(done=total - left.bytes, total=total, blocker=blocker)
             await job.wait(max(POLL_SECONDS, POLL_SHARE * (now - before)))
 
@@ -181,20 +193,20 @@ class DeviceDrainKind:
     async def verify(self, job: RunningJob) -> None:
         device, name = decode_device(job.plan)
         await self._require_draining(device, name)
-        left = await remaining(self._survey, device)
+        left = await count_remaining_data(self._survey, device)
         if left.blocks:
             raise Unavailable(
                 "device.not_empty",
                 f"{counted(left.blocks, 'new block was', 'new blocks were')} stored on {name} during the drain",
             )
-        if (row := await row_now(self._survey, device)) and row.state in FINAL_STATES:
+        if (row := await read_device_row(self._survey, device)) and row.state in FINAL_STATES:
             job.conclude(f"{name} became {row.state.name.lower()} during the drain; no block depends on it any more")
             return
         job.conclude(f"{name} is empty and can be retired: `dwctl device retire {device:016x}`")
 
     async def cancelled(self, job: RunningJob) -> None:
         device, _ = decode_device(job.plan)
-        row = await row_now(self._survey, device)
+        row = await read_device_row(self._survey, device)
         if row is not None and row.draining and row.state not in FINAL_STATES:
             await job.control(SetDeviceDraining(device=device, draining=False))
 
@@ -211,7 +223,7 @@ class DeviceUndrainKind:
         del force
         topology = self._survey.meta.view.topology()
         row = device_of(topology, arguments)
-        name = named(topology, row)
+        name = format_device_name(topology, row)
         if not row.draining:
             raise Conflict("device.not_draining", f"{name} is not drained")
         if row.state in FINAL_STATES:
@@ -229,13 +241,13 @@ class DeviceUndrainKind:
         del job
 
 
-async def remaining(survey: Survey, device: DeviceId) -> Remaining:
+async def count_remaining_data(survey: Survey, device: DeviceId) -> Remaining:
     """Returns how much data the metadata still places on the device. Raises Unavailable."""
     deadline = survey.clock.monotonic() + ASK_SECONDS
-    return await remaining_on(survey.meta, survey.topology, (device,), deadline=deadline)
+    return await count_remaining_blocks(survey.meta, survey.topology, (device,), deadline=deadline)
 
 
-async def row_now(survey: Survey, device: DeviceId) -> DeviceRow | None:
+async def read_device_row(survey: Survey, device: DeviceId) -> DeviceRow | None:
     """Reads the current row from the control group."""
     deadline = survey.clock.monotonic() + READ_SECONDS
     return (await survey.meta.read(GetTopology(), deadline=deadline)).device(device)
@@ -249,4 +261,4 @@ def _check_width(loads: tuple[Load, ...], devices: int) -> tuple[str, ...]:
 
 
 def _can_receive_from(view: DeviceView, device: DeviceId) -> bool:
-    return view.device != device and view.placed and view.health is DeviceHealth.UP
+    return view.device != device and view.is_placeable and view.health is DeviceHealth.UP

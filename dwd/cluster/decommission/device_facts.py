@@ -55,7 +55,7 @@ def device_of(topology: Topology, arguments: Mapping[str, str]) -> DeviceRow:
     return device_named(topology, text)
 
 
-def named(topology: Topology, row: DeviceRow) -> str:
+def format_device_name(topology: Topology, row: DeviceRow) -> str:
     return f"device {hex_id(row.device)} of {node_name(topology, row.node)}"
 
 

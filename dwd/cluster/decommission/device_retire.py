@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from dwd.base.errors import Conflict, SafetyRefused, Unavailable
 from dwd.base.ids import DeviceId
 from dwd.base.units import format_bytes
-from dwd.cluster.decommission.device_drain import remaining, row_now
-from dwd.cluster.decommission.device_facts import decode_device, device_of, encode_device, is_forced, named
+from dwd.cluster.decommission.device_drain import count_remaining_data, read_device_row
+from dwd.cluster.decommission.device_facts import decode_device, device_of, encode_device, format_device_name, is_forced
 from dwd.cluster.decommission.downloads import wait_for_downloads
 from dwd.cluster.decommission.gather import Survey
 from dwd.meta.core.control.commands import SetDeviceState
@@ -32,7 +32,7 @@ class DeviceRetireKind:
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         topology = self._survey.meta.view.topology()
         row = device_of(topology, arguments)
-        name = named(topology, row)
+        name = format_device_name(topology, row)
         if row.state is DeviceState.RETIRED:
             raise Conflict("device.retired", f"{name} is already retired")
         warnings: tuple[str, ...] = ()
@@ -60,7 +60,7 @@ class DeviceRetireKind:
         if row.state is DeviceState.LOST:
             return None
         hint = f"run `dwctl device drain {row.device:016x}` first, or pass --force to discard its data"
-        held = await remaining(self._survey, row.device)
+        held = await count_remaining_data(self._survey, row.device)
         if held.blocks:
             message = f"{name} stores {format_bytes(held.bytes)} in fragments of {held.blocks:,} blocks"
             return SafetyRefused("device.holds_data", message, hint=hint)
@@ -75,7 +75,7 @@ class DeviceRetireKind:
         """Retires the device after checking it again, since it may have been reactivated after planning."""
         device, name = decode_device(job.plan)
         await wait_for_downloads(job, self._survey, (device,), forced=is_forced(job.plan))
-        row = await row_now(self._survey, device)
+        row = await read_device_row(self._survey, device)
         if row is not None and row.state is not DeviceState.RETIRED and not is_forced(job.plan):
             refusal = await self._find_refusal(row, name)
             if refusal is not None:

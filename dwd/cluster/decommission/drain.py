@@ -61,24 +61,24 @@ class DrainKind:
         details, mover = details_of(job.plan), self._mover
         node, name = details.node_id, details.name
         if job.step == 0:
-            await mover.leave(job, details)
+            await mover.start_draining(job, details)
             return
-        if not await mover.is_standing(node, DRAINING, DRAINED):
+        if not await mover.has_node_state(node, DRAINING, DRAINED):
             raise Conflict("node.taken_back", f"{name} was undrained or removed while the job was running")
         match job.step:
             case 1:
                 await mover.move_votes(job, node, name=name)
             case 2:
-                await mover.place_without(job, node, successor=None)
+                await mover.remove_from_layout(job, node, successor=None)
                 _ = await mover.move_data(job, node, name=name, total=job.plan.total)
             case 3:
-                await mover.stand(job, node, DRAINED)
+                await mover.set_node_state(job, node, DRAINED)
             case _:
                 raise InvariantViolation(f"node.drain has no step {job.step}")
 
     async def verify(self, job: RunningJob) -> None:
         details = details_of(job.plan)
-        if not await self._mover.is_standing(details.node_id, DRAINED):
+        if not await self._mover.has_node_state(details.node_id, DRAINED):
             raise Conflict("node.taken_back", f"{details.name} was undrained while the job was running")
         left = await self._survey.remaining(details.node_id)
         if left.blocks:
@@ -90,8 +90,8 @@ class DrainKind:
 
     async def cancelled(self, job: RunningJob) -> None:
         node = details_of(job.plan).node_id
-        if await self._mover.is_standing(node, DRAINING, DRAINED):
-            await self._mover.stand(job, node, NodeStanding.ACTIVE)
+        if await self._mover.has_node_state(node, DRAINING, DRAINED):
+            await self._mover.set_node_state(job, node, NodeStanding.ACTIVE)
 
 
 class UndrainKind:
@@ -118,10 +118,10 @@ class UndrainKind:
     async def run(self, job: RunningJob) -> None:
         details = details_of(job.plan)
         if job.step == 0:
-            await self._mover.stand(job, details.node_id, NodeStanding.ACTIVE)
+            await self._mover.set_node_state(job, details.node_id, NodeStanding.ACTIVE)
             return
         while not self._is_placed(details):
-            if not await self._mover.is_standing(details.node_id, NodeStanding.ACTIVE):
+            if not await self._mover.has_node_state(details.node_id, NodeStanding.ACTIVE):
                 raise Conflict(
                     "node.drained_again", f"{details.name} was drained again or removed while the job was running"
                 )
@@ -135,11 +135,11 @@ class UndrainKind:
         layout = self._survey.layout()
         placed = {device.device for device in layout.devices} if layout is not None else set()
         views = [view for view in self._survey.topology.devices().values() if view.node == details.node_id]
-        return all(view.device in placed for view in views if view.placed)
+        return all(view.device in placed for view in views if view.is_placeable)
 
     async def verify(self, job: RunningJob) -> None:
         details = details_of(job.plan)
-        if not await self._mover.is_standing(details.node_id, NodeStanding.ACTIVE):
+        if not await self._mover.has_node_state(details.node_id, NodeStanding.ACTIVE):
             raise Conflict("node.drained_again", f"{details.name} was drained again while the job was running")
         job.conclude(f"{details.name} is active; data will move to it according to the layout")
 

@@ -11,7 +11,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
 from dwd.base.ids import DeviceId, NodeId
 from dwd.base.policy import Goal, Policy
-from dwd.blocks.healing.drain_progress import Remaining, remaining_on
+from dwd.blocks.healing.drain_progress import Remaining, count_remaining_blocks
 from dwd.blocks.pins.messages import AskPins
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.movement import Load
@@ -60,14 +60,14 @@ class Survey:
 
     async def departure(self, node: NodeRow, *, dead: bool, successor: NodeRow | None = None) -> Departure:
         """Predicts the effects of the node leaving now. Raises Unavailable or DeadlineExceeded."""
-        facts = await self.facts(node.node)
+        facts = await self.collect_facts(node.node)
         return await self.aside(partial(plan_departure, facts, node, dead=dead, successor=successor))
 
     async def aside(self, work: Callable[[], T]) -> T:
         """Runs a long computation off the event loop."""
         return await asyncio.to_thread(work)
 
-    async def settled_groups(self) -> tuple[GroupFacts, ...]:
+    async def read_stable_groups(self) -> tuple[GroupFacts, ...]:
         """Returns the groups, after waiting briefly for elections to finish.
 
         A drain itself causes leader changes, so a moment without a leader is no reason to refuse a job.
@@ -79,9 +79,9 @@ class Survey:
                 return groups
             await asyncio.sleep(ELECTION_POLL_SECONDS)
 
-    async def facts(self, node: NodeId) -> Facts:
+    async def collect_facts(self, node: NodeId) -> Facts:
         held = await self.remaining(node)
-        groups, spaces = await asyncio.gather(self.settled_groups(), self.fleet.spaces())
+        groups, spaces = await asyncio.gather(self.read_stable_groups(), self.fleet.spaces())
         layout = self.layout()
         return Facts(
             topology=self.meta.view.topology(),
@@ -107,7 +107,9 @@ class Survey:
         devices = self.devices(node)
         if not devices:
             return Remaining()
-        return await remaining_on(self.meta, self.topology, devices, deadline=self.clock.monotonic() + ASK_SECONDS)
+        return await count_remaining_blocks(
+            self.meta, self.topology, devices, deadline=self.clock.monotonic() + ASK_SECONDS
+        )
 
     def layout(self) -> Layout | None:
         """Returns the newest layout, or None if there is none yet."""

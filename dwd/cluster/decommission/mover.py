@@ -45,40 +45,40 @@ class Mover:
         self._survey = survey
         self._clock = survey.clock
 
-    async def row(self, node: NodeId) -> NodeRow | None:
+    async def read_node(self, node: NodeId) -> NodeRow | None:
         """Reads the node's current row, because the local copy may not show what an earlier runner did."""
         deadline = self._clock.monotonic() + READ_SECONDS
         return (await self._survey.meta.read(GetTopology(), deadline=deadline)).node(node)
 
-    async def is_standing(self, node: NodeId, *standings: NodeStanding) -> bool:
-        row = await self.row(node)
+    async def has_node_state(self, node: NodeId, *standings: NodeStanding) -> bool:
+        row = await self.read_node(node)
         return row is not None and row.standing in standings
 
-    async def stand(self, job: RunningJob, node: NodeId, standing: NodeStanding) -> None:
+    async def set_node_state(self, job: RunningJob, node: NodeId, standing: NodeStanding) -> None:
         """Sets the node's state, such as active or draining."""
         await job.control(SetNodeStanding(node=node, standing=standing))
 
-    async def leave(self, job: RunningJob, details: Details) -> None:
+    async def start_draining(self, job: RunningJob, details: Details) -> None:
         """Marks the node as draining, then repeats the safety check on a state that includes the mark.
 
         If two nodes start to leave at once, the later check thus sees both. Raises SafetyRefused after reactivating the
         node.
         """
         node = details.node_id
-        row = await self.row(node)
+        row = await self.read_node(node)
         if row is None:
             raise Conflict("node.gone", f"{details.name} was removed while the job was running")
         if row.standing is NodeStanding.ACTIVE:
-            await self.stand(job, node, NodeStanding.DRAINING)
+            await self.set_node_state(job, node, NodeStanding.DRAINING)
         while self._looks_active(node):
             await job.report(blocker="this node's control group replica to catch up")
             await job.wait(POLL_SECONDS)
-        successor = None if details.successor_id is None else await self.row(details.successor_id)
+        successor = None if details.successor_id is None else await self.read_node(details.successor_id)
         departure = await self._survey.departure(row, dead=details.dead, successor=successor)
         try:
             _ = check_departure(departure, force=details.forced)
         except SafetyRefused:
-            await self.stand(job, node, NodeStanding.ACTIVE)
+            await self.set_node_state(job, node, NodeStanding.ACTIVE)
             raise
 
     def _looks_active(self, node: NodeId) -> bool:
@@ -105,7 +105,7 @@ class Mover:
         down = [row.name for row in self._survey.meta.view.topology().nodes if _is_away(row, node)]
         return f"{blocker}; down: {', '.join(down[:GROUPS_NAMED_MAX])}" if down else blocker
 
-    async def place_without(self, job: RunningJob, node: NodeId, *, successor: NodeId | None) -> None:
+    async def remove_from_layout(self, job: RunningJob, node: NodeId, *, successor: NodeId | None) -> None:
         """Ensures that a layout without the node's devices is applied.
 
         The layout worker normally does this. The job does it if layouts are manual, or if a successor takes over the
@@ -117,7 +117,7 @@ class Mover:
             return
         if successor is None and AUTOMATIC_LAYOUT.of(topology):
             return
-        facts = await self._survey.facts(node)
+        facts = await self._survey.collect_facts(node)
         row = topology.node(successor) if successor is not None else None
         wanted = await self._survey.aside(partial(layout_without, facts, node, row))
         if wanted is None:
@@ -173,10 +173,10 @@ class Mover:
         if away:
             return f"node {away[0]}, which is down" if len(away) == 1 else f"nodes that are down: {first_few(away)}"
         spaces = await self._survey.fleet.spaces()
-        takers = [view.device for view in self._survey.topology.devices().values() if view.placed]
+        takers = [view.device for view in self._survey.topology.devices().values() if view.is_placeable]
         if takers and all(device in spaces and spaces[device].free == 0 for device in takers):
             return "free space (all devices are full)"
-        return repair_blocker(len(takers))
+        return describe_repair_blocker(len(takers))
 
     def _are_devices_lost(self, node: NodeId) -> bool:
         views = self._survey.topology.devices().values()
@@ -192,7 +192,7 @@ class Mover:
         )
 
 
-def repair_blocker(takers: int) -> str:
+def describe_repair_blocker(takers: int) -> str:
     """Explains why data is stuck when `takers` other devices accept data. No two copies may share a device."""
     blocker = "block repair: see `dwctl heal status`"
     if takers >= COPIES_MAX:
@@ -207,7 +207,7 @@ def _may_be_member(group: GroupFacts, node: NodeId, *, everything: bool) -> bool
     """Returns True if the node is still a member, if that is unknown, or during a membership change."""
     if not group.leader:  # a cluster can live on after all replicas of its audit log were lost
         return group.group != AUDIT_GROUP or bool(group.configuration.members)
-    member = group.configuration.on_node(node)
+    member = group.configuration.find_on_node(node)
     if member is None:
         return False
     return everything or group.group != CONTROL_GROUP or member.role is not MemberRole.LEARNER

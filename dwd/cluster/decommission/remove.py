@@ -65,7 +65,7 @@ class RemoveKind:
             lines=self._describe_plan(node, departure, drained=drained),
             warnings=(
                 *check_departure(departure, force=force or drained),
-                *uninformed(self._survey, node),
+                *warn_of_down_nodes(self._survey, node),
                 *list_ignored(arguments),
             ),
             estimates=departure.estimates if not drained else (),
@@ -91,7 +91,7 @@ class RemoveKind:
             case 1:
                 await mover.move_votes(job, node, name=name)
             case 2:
-                await mover.place_without(job, node, successor=None)
+                await mover.remove_from_layout(job, node, successor=None)
                 left = await mover.move_data(job, node, name=name, total=job.plan.total, forced=details.forced)
                 await job.report(cursor=str(left).encode(), flush=True)
             case 3:
@@ -105,7 +105,7 @@ class RemoveKind:
     async def _give_up(self, job: RunningJob, details: Details) -> None:
         """Marks the node's devices LOST or RETIRED, unless they already are or the node is gone."""
         await wait_for_downloads(job, self._survey, self._mover.living_devices(details.node_id), forced=True)
-        row = await self._mover.row(details.node_id)
+        row = await self._mover.read_node(details.node_id)
         if row is None:
             return
         if not details.dead and row.standing is not NodeStanding.DRAINED:
@@ -113,18 +113,18 @@ class RemoveKind:
         if row.standing is NodeStanding.ACTIVE and row.liveness is Liveness.UP and not details.forced:
             raise Conflict("node.came_back", f"{details.name} is back online, so it was not removed")
         if row.standing is NodeStanding.ACTIVE:
-            await self._mover.stand(job, details.node_id, NodeStanding.DRAINING)
+            await self._mover.set_node_state(job, details.node_id, NodeStanding.DRAINING)
         await give_up_devices(job, self._mover, details)
 
     async def verify(self, job: RunningJob) -> None:
         details = details_of(job.plan)
-        if await self._mover.row(details.node_id) is not None:
+        if await self._mover.read_node(details.node_id) is not None:
             raise Conflict("node.still_there", f"{details.name} is still a member")
         job.conclude(f"{details.name} was removed: its certificate is rejected and its ID cannot be reused")
 
     async def cancelled(self, job: RunningJob) -> None:
         """Reactivates the node if it has usable devices left. Lost and retired devices are not restored."""
-        await take_back(job, self._mover, details_of(job.plan))
+        await reactivate_node(job, self._mover, details_of(job.plan))
 
 
 async def give_up_devices(job: RunningJob, mover: Mover, details: Details) -> None:
@@ -135,14 +135,14 @@ async def give_up_devices(job: RunningJob, mover: Mover, details: Details) -> No
         await job.control(SetDeviceState(device=device, state=state, reason=f"{reason} (removal of {details.name})"))
 
 
-async def take_back(job: RunningJob, mover: Mover, details: Details) -> None:
+async def reactivate_node(job: RunningJob, mover: Mover, details: Details) -> None:
     """Reactivates the node after a cancelled departure, unless all its devices were given up."""
-    row = await mover.row(details.node_id)
+    row = await mover.read_node(details.node_id)
     if row is not None and row.standing is NodeStanding.DRAINING and mover.living_devices(details.node_id):
-        await mover.stand(job, details.node_id, NodeStanding.ACTIVE)
+        await mover.set_node_state(job, details.node_id, NodeStanding.ACTIVE)
 
 
-def uninformed(survey: Survey, leaving: NodeRow) -> tuple[str, ...]:
+def warn_of_down_nodes(survey: Survey, leaving: NodeRow) -> tuple[str, ...]:
     """Warns of the nodes that cannot learn of a removal."""
     others = (row for row in survey.meta.view.topology().nodes if row.node != leaving.node)
     if not (down := [row.name for row in others if row.liveness is Liveness.DOWN]):

@@ -26,7 +26,7 @@ from dwd.cluster.decommission.arguments import (
 )
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.decommission.mover import Mover
-from dwd.cluster.decommission.remove import give_up_devices, take_back, uninformed
+from dwd.cluster.decommission.remove import give_up_devices, reactivate_node, warn_of_down_nodes
 from dwd.meta.core.control.commands import RemoveNode
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
@@ -66,7 +66,7 @@ class ReplaceKind:
             lines=(*departure.lines, last),
             warnings=(
                 *check_departure(departure, force=force),
-                *uninformed(self._survey, node),
+                *warn_of_down_nodes(self._survey, node),
                 *list_ignored(arguments, SUCCESSOR),
             ),
             estimates=departure.estimates,
@@ -81,7 +81,7 @@ class ReplaceKind:
         if successor.standing is not NodeStanding.ACTIVE or successor.liveness is not Liveness.UP:
             raise SafetyRefused("node.successor_unfit", f"{successor.name} is not up and active")
         views = self._survey.topology.devices().values()
-        if not any(view.node == successor.node and view.placed for view in views):
+        if not any(view.node == successor.node and view.is_placeable for view in views):
             raise SafetyRefused(
                 "node.successor_empty",
                 f"{successor.name} has no device that accepts data",
@@ -93,11 +93,11 @@ class ReplaceKind:
         node, name = details.node_id, details.name
         match job.step:
             case 0:
-                await mover.leave(job, details)
+                await mover.start_draining(job, details)
                 if details.dead:
                     await give_up_devices(job, mover, details)
             case 1:
-                await mover.place_without(job, node, successor=details.successor_id)
+                await mover.remove_from_layout(job, node, successor=details.successor_id)
             case 2:
                 await mover.move_votes(job, node, name=name)
             case 3:
@@ -110,7 +110,7 @@ class ReplaceKind:
                 raise InvariantViolation(f"node.replace has no step {job.step}")
 
     async def _remove_old_node(self, job: RunningJob, details: Details) -> None:
-        row = await self._mover.row(details.node_id)
+        row = await self._mover.read_node(details.node_id)
         if row is not None and row.standing is NodeStanding.ACTIVE:
             raise Conflict("node.taken_back", f"{details.name} was undrained while the job was running")
         await give_up_devices(job, self._mover, details)
@@ -118,9 +118,9 @@ class ReplaceKind:
 
     async def verify(self, job: RunningJob) -> None:
         details = details_of(job.plan)
-        if await self._mover.row(details.node_id) is not None:
+        if await self._mover.read_node(details.node_id) is not None:
             raise Conflict("node.still_there", f"{details.name} is still a member")
         job.conclude(f"{details.name} was replaced and removed")
 
     async def cancelled(self, job: RunningJob) -> None:
-        await take_back(job, self._mover, details_of(job.plan))
+        await reactivate_node(job, self._mover, details_of(job.plan))

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from dwd.base.errors import Conflict, DwError, InvalidArgument, Unavailable
 from dwd.base.ids import DeviceId, JobId, NodeId, hex_id, job_name, parse_hex_id
 from dwd.base.units import counted, format_bytes
-from dwd.cluster.decommission.device_facts import DEVICE, DeviceFleet, ScrubProgress, device_of, named
+from dwd.cluster.decommission.device_facts import DEVICE, DeviceFleet, ScrubProgress, device_of, format_device_name
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.control.lookup import node_named
@@ -52,7 +52,9 @@ class ScrubKind:
         return JobPlan(
             steps=("read and verify",),
             lines=(f"read and verify {format_bytes(total)} on {len(readable)} {devices}, {speed}",),
-            warnings=tuple(f"{named(topology, row)} cannot be read now and is skipped" for row in unreadable),
+            warnings=tuple(
+                f"{format_device_name(topology, row)} cannot be read now and is skipped" for row in unreadable
+            ),
             total=total,
             unit="bytes",
             details=json.dumps([[hex_id(row.node), hex_id(row.device)] for row in readable]).encode(),
@@ -77,7 +79,7 @@ class ScrubKind:
                 await job.report(done=total, total=total, flush=True)
                 return
             away = [d for d in left if _is_unresponsive(progress, d) or wanted[d] in silent]
-            names = [named(topology, row) for d in away if (row := topology.device(d)) is not None]
+            names = [format_device_name(topology, row) for d in away if (row := topology.device(d)) is not None]
             blocker = f"{names[0]}, which is not responding" if names else ""
             await job.report(done=min(done, total), total=total, blocker=blocker)
             await job.wait(POLL_SECONDS)
@@ -128,7 +130,7 @@ def _select_devices(topology: Topology, arguments: Mapping[str, str]) -> list[De
     if DEVICE in arguments:
         row = device_of(topology, {DEVICE: arguments[DEVICE]})
         if row.state in FINAL_STATES:
-            raise Conflict("device.gone", f"{named(topology, row)} is {row.state.name.lower()}")
+            raise Conflict("device.gone", f"{format_device_name(topology, row)} is {row.state.name.lower()}")
         return [row]
     rows = [row for row in topology.devices if row.state not in FINAL_STATES]
     if NODE in arguments:

@@ -32,7 +32,7 @@ class LocalContext:
     handing: LeaderHandover
     traffic: Traffic
 
-    def admit(self, kind: str, arguments: Mapping[str, str], known: Collection[str]) -> None:
+    def validate_request(self, kind: str, arguments: Mapping[str, str], known: Collection[str]) -> None:
         """Checks the arguments and version, and that no other failover runs. Raises InvalidArgument or Conflict."""
         if unknown := sorted(arguments.keys() - {"reason", *known}):
             hint = f"valid arguments: {', '.join(known)} and reason"
@@ -46,7 +46,7 @@ class LocalContext:
         survey = self.assessor.survey
         return await survey.meta.read(GetTopology(), deadline=survey.clock.monotonic() + READ_SECONDS)
 
-    async def withdraw(self, job: RunningJob, kind: AbsenceKind, which: Callable[[Absence], bool]) -> None:
+    async def withdraw_absences(self, job: RunningJob, kind: AbsenceKind, which: Callable[[Absence], bool]) -> None:
         """Removes the absence notices of this kind that match the predicate `which`."""
         for absence in filter(which, absences(await self.fresh_topology(), kind).values()):
-            await job.control(absence.withdrawal())
+            await job.control(absence.removal_command())

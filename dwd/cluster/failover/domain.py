@@ -24,7 +24,7 @@ from dwd.base.units import first_few
 from dwd.cluster.failover.context import CHECK, LocalContext
 from dwd.cluster.failover.core.preflight import Preflight, preflight
 from dwd.cluster.failover.history import CANCELLED, DONE, PLAN_CHANGED
-from dwd.meta.core.absences import AbsenceKind, Notice, absences, announcement
+from dwd.meta.core.absences import AbsenceKind, Notice, absence_command, absences
 from dwd.meta.core.control.lookup import node_named, zone_named
 from dwd.meta.core.control.rows import Liveness, NodeRow
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
@@ -63,7 +63,7 @@ class DomainFailover:
         self._survey = parts.assessor.survey
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
-        self._parts.admit(self.name, arguments, (self._level, "drain", "return"))
+        self._parts.validate_request(self.name, arguments, (self._level, "drain", "return"))
         topology, wanted = self._survey.meta.view.topology(), arguments.get(self._level, "")
         drain_seconds = parse_duration(arguments.get("drain", DRAIN_DEFAULT))
         if not wanted or drain_seconds > DRAIN_SECONDS_MAX or arguments.get("return", "yes") != "yes":
@@ -123,21 +123,21 @@ class DomainFailover:
         elif step == LEAVE:
             await self._announce(job, details, closed=False)
         elif step == HAND_OVER:
-            await self._parts.handing.away(job, frozenset(details.nodes))
+            await self._parts.handing.transfer_away(job, frozenset(details.nodes))
         elif step == STOP:
             await self._stop_traffic(job, details)
         elif step == OPEN:
             for kind in (AbsenceKind.RELIEF, FAILOVER):
-                await self._parts.withdraw(job, kind, lambda absence: absence.node in details.nodes)
+                await self._parts.withdraw_absences(job, kind, lambda absence: absence.node in details.nodes)
         else:
-            await self._parts.handing.back(job, frozenset(details.nodes))
+            await self._parts.handing.transfer_back(job, frozenset(details.nodes))
 
     async def verify(self, job: RunningJob) -> None:
         details = from_json(Details, job.plan.details)
         if details.returning:
             job.conclude(f"{details.subject} is serving again; {await self._parts.history.end(job, DONE)}")
             return
-        await self._parts.handing.away(job, frozenset(details.nodes))
+        await self._parts.handing.transfer_away(job, frozenset(details.nodes))
         if objection := _find_objection(await self._run_preflight(details), details):
             raise Unavailable("failover.unsafe", f"do not shut it down yet: {objection}")
         if self._level == "zone":
@@ -148,11 +148,11 @@ class DomainFailover:
 
     async def cancelled(self, job: RunningJob) -> None:
         """Undoes this job's failover. A failback is not undone, because serving is the safe state."""
-        await self._parts.withdraw(job, FAILOVER, lambda absence: absence.notice.job == job.id)
+        await self._parts.withdraw_absences(job, FAILOVER, lambda absence: absence.notice.job == job.id)
         await self._parts.history.end(job, CANCELLED)
 
     async def _check(self, job: RunningJob, details: Details) -> None:
-        row = await self._parts.history.take_turn(job)
+        row = await self._parts.history.require_exclusive(job)
         away = absences(await self._parts.fresh_topology(), FAILOVER)
         if any((node in away) != details.returning for node in details.nodes):
             change = f"{details.subject} was {'failed back' if details.returning else 'failed over'} by another job"
@@ -173,7 +173,7 @@ class DomainFailover:
     async def _announce(self, job: RunningJob, details: Details, *, closed: bool) -> None:
         notice = Notice(closed=closed, job=job.id, reason=job.arguments.get("reason", ""))
         for node in details.nodes:
-            await job.control(announcement(FAILOVER, node, notice))
+            await job.control(absence_command(FAILOVER, node, notice))
 
     async def _stop_traffic(self, job: RunningJob, details: Details) -> None:
         if not job.cursor:

@@ -21,7 +21,7 @@ from dwd.meta.core.control.queries import GetJob, ListJobs
 from dwd.meta.core.fencing import FENCED
 from dwd.meta.jobs.kinds import LeaseLost, RunningJob
 from dwd.meta.jobs.ports import JobMeta
-from dwd.meta.records import Records, numbered
+from dwd.meta.records import Records, zero_padded_name
 
 KEPT_MAX = 200
 TARGETS_MAX = 8
@@ -48,7 +48,7 @@ class Entry:
     longest_ms: float = 0.0
     targets: tuple[str, ...] = ()
 
-    def measured(self) -> str:
+    def summarize(self) -> str:
         if not self.groups:
             return "no leadership was transferred"
         longest = format_duration(self.longest_ms / 1000)
@@ -68,7 +68,7 @@ class History:
             if row.kind.startswith(FAILOVER_JOBS) and (row.kind, row.arguments) != (kind, arguments_of(arguments)):
                 raise Conflict("failover.under_way", _describe_running(row), hint=_format_watch_hint(row))
 
-    async def take_turn(self, job: RunningJob) -> JobRow:
+    async def require_exclusive(self, job: RunningJob) -> JobRow:
         """Refreshes the local control state and returns the job's row. Raises Conflict if an older failover is live."""
         await self._meta.refresh_view(deadline=self._make_deadline())
         live = (await self._meta.read(ListJobs(limit=JOBS_LIVE_MAX), deadline=self._make_deadline())).jobs
@@ -89,7 +89,7 @@ class History:
             reason=job.arguments.get("reason", ""),
             began_unix_ms=stamp_ms(row.created),
         )
-        await self._records.put(numbered(job.id), entry, fence=job.fence)
+        await self._records.put(zero_padded_name(job.id), entry, fence=job.fence)
         await self._records.trim(KEPT_MAX, fence=job.fence)
 
     async def add(self, job: RunningJob, handed: Sequence[tuple[str, float]]) -> None:
@@ -102,7 +102,7 @@ class History:
                 longest_ms=max(entry.longest_ms, *(1000 * seconds for _, seconds in handed)),
                 targets=tuple(sorted({*entry.targets, *(name for name, _ in handed)}))[:TARGETS_MAX],
             )
-            await self._records.put(numbered(job.id), more, fence=job.fence)
+            await self._records.put(zero_padded_name(job.id), more, fence=job.fence)
 
     async def has_moved(self, job: RunningJob) -> bool:
         entry = await self._read_entry(job)
@@ -113,8 +113,8 @@ class History:
         entry = await self._read_entry(job)
         if entry is None:
             return ""
-        await self._records.put(numbered(job.id), replace(entry, outcome=outcome), fence=job.fence)
-        return entry.measured()
+        await self._records.put(zero_padded_name(job.id), replace(entry, outcome=outcome), fence=job.fence)
+        return entry.summarize()
 
     async def entries(self) -> list[Entry]:
         """Returns all failovers, oldest first. A failed job records no outcome, so that is read from its job row."""
@@ -123,13 +123,13 @@ class History:
             entry = record.value
             if entry.outcome == RUNNING:
                 row = (await self._meta.read(GetJob(job=JobId(entry.job)), deadline=self._make_deadline())).job
-                if row is None or row.over:
+                if row is None or row.is_finished:
                     entry = replace(entry, outcome=row.state.name.lower() if row else FAILED)
             entries.append(entry)
         return entries
 
     async def _read_entry(self, job: RunningJob) -> Entry | None:
-        record = await self._records.find(numbered(job.id))
+        record = await self._records.find(zero_padded_name(job.id))
         return record.value if record else None
 
     def _make_deadline(self) -> float:

@@ -15,11 +15,11 @@ from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
 from dwd.base.json_form import from_json, to_json
 from dwd.base.numbers import parse_number
 from dwd.cluster.decommission.core.facts import GroupFacts, group_label, group_name
-from dwd.cluster.decommission.core.quorum import listed
+from dwd.cluster.decommission.core.quorum import format_group_names
 from dwd.cluster.failover.context import CHECK, LocalContext
 from dwd.cluster.failover.core.successors import best_successors, priority_of, successors
 from dwd.cluster.failover.history import CANCELLED, DONE, PLAN_CHANGED
-from dwd.meta.core.absences import AbsenceKind, Notice, announcement
+from dwd.meta.core.absences import AbsenceKind, Notice, absence_command
 from dwd.meta.core.control.lookup import node_name, node_named
 from dwd.meta.core.leaderships import Move
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
@@ -52,24 +52,24 @@ class LeaderFailover:
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         del force
-        self._parts.admit(self.name, arguments, ("group", "to", "node"))
+        self._parts.validate_request(self.name, arguments, ("group", "to", "node"))
         if ("group" in arguments) == ("node" in arguments) or {"node", "to"} <= arguments.keys():
             raise InvalidArgument(
                 "failover.arguments",
                 "specify either one group or one node",
                 hint="run `dwctl failover leader GROUP [--to NODE]` or `dwctl failover leader --all-of NODE`",
             )
-        groups = await self._survey.settled_groups()
+        groups = await self._survey.read_stable_groups()
         if "node" in arguments:
             return self._plan_all(groups, arguments["node"])
         return self._plan_one(groups, _find_group(groups, arguments["group"]), arguments.get("to", ""))
 
     def _plan_one(self, groups: Sequence[GroupFacts], group: GroupFacts, to: str) -> JobPlan:
-        topology, takers = self._survey.meta.view.topology(), self._parts.handing.takers()
+        topology, takers = self._survey.meta.view.topology(), self._parts.handing.get_eligible_nodes()
         if not group.leader:
             raise Unavailable("raft.no_leader", f"{group.name} has no leader", hint=_SEE)
         led = Counter(facts.leader for facts in groups)
-        willing = self._parts.handing.willing()
+        willing = self._parts.handing.get_preferred_nodes()
         best = min(
             best_successors(group, takers), key=lambda node: (node not in willing, led[node], node), default=None
         )
@@ -95,16 +95,18 @@ class LeaderFailover:
         )
 
     def _plan_all(self, groups: Sequence[GroupFacts], wanted: str) -> JobPlan:
-        row, takers = node_named(self._survey.meta.view.topology(), wanted), self._parts.handing.takers()
+        row, takers = node_named(self._survey.meta.view.topology(), wanted), self._parts.handing.get_eligible_nodes()
         led = [group for group in groups if group.leader == row.node]
         if heirless := [group.name for group in led if not successors(group, takers)]:
-            raise SafetyRefused("failover.last_voter", f"no other voter could lead {listed(heirless)}", hint=_SEE)
+            raise SafetyRefused(
+                "failover.last_voter", f"no other voter could lead {format_group_names(heirless)}", hint=_SEE
+            )
         return JobPlan(
             steps=(CHECK, HAND_OVER),
             lines=(
                 f"transfer all leaderships away from {row.name}, and assign it none for {RELIEF_SECONDS // 60} minutes",
             ),
-            estimates=(f"it currently leads {listed([group.name for group in led]) or 'no groups'}",),
+            estimates=(f"it currently leads {format_group_names([group.name for group in led]) or 'no groups'}",),
             details=to_json(Details(subject=row.name, source=row.node)),
         )
 
@@ -112,17 +114,17 @@ class LeaderFailover:
         details, parts = from_json(Details, job.plan.details), self._parts
         source = NodeId(details.source)
         if job.step_name == CHECK:
-            row = await parts.history.take_turn(job)
+            row = await parts.history.require_exclusive(job)
             if details.group is not None and await self._find_leader(details.group) != source:
                 name = group_name(GroupId(details.group))
                 raise Conflict(PLAN_CHANGED, f"the leader of {name} has already changed", hint=_SEE)
             await parts.history.begin(job, row, manner="leader", subject=details.subject)
         elif details.group is None:
-            await job.control(announcement(AbsenceKind.RELIEF, source, Notice(seconds=RELIEF_SECONDS, job=job.id)))
-            await parts.handing.away(job, {source})
+            await job.control(absence_command(AbsenceKind.RELIEF, source, Notice(seconds=RELIEF_SECONDS, job=job.id)))
+            await parts.handing.transfer_away(job, {source})
         else:
             move = Move(group=GroupId(details.group), source=source, target=NodeId(details.target))
-            await parts.handing.attempt(
+            await parts.handing.try_transfers(
                 job, lambda groups: [move] if _find_leader(groups, move.group) == source else []
             )
             if await self._find_leader(move.group) == source and not await parts.history.has_moved(job):
@@ -133,7 +135,7 @@ class LeaderFailover:
     async def verify(self, job: RunningJob) -> None:
         details = from_json(Details, job.plan.details)
         if details.group is None:
-            await self._parts.handing.away(job, {NodeId(details.source)})
+            await self._parts.handing.transfer_away(job, {NodeId(details.source)})
             now = f"{details.subject} leads no groups"
         elif leader := await self._find_leader(details.group):
             now = f"{node_name(self._survey.meta.view.topology(), leader)} leads {group_name(GroupId(details.group))}"
@@ -143,7 +145,7 @@ class LeaderFailover:
 
     async def cancelled(self, job: RunningJob) -> None:
         """Lets the balancer use the node again. Completed transfers are not undone."""
-        await self._parts.withdraw(job, AbsenceKind.RELIEF, lambda absence: absence.notice.job == job.id)
+        await self._parts.withdraw_absences(job, AbsenceKind.RELIEF, lambda absence: absence.notice.job == job.id)
         await self._parts.history.end(job, CANCELLED)
 
     async def _find_leader(self, group: int) -> NodeId:

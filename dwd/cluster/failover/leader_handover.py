@@ -16,11 +16,11 @@ import structlog
 from dwd.base.errors import DwError
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId
 from dwd.cluster.decommission.core.facts import GroupFacts
-from dwd.cluster.decommission.core.quorum import listed
+from dwd.cluster.decommission.core.quorum import format_group_names
 from dwd.cluster.decommission.gather import Survey
-from dwd.cluster.failover.core.successors import eligible_nodes, moves_away, moves_back
+from dwd.cluster.failover.core.successors import eligible_nodes, plan_failback_moves, plan_failover_moves
 from dwd.cluster.failover.history import History
-from dwd.meta.core.absences import not_leading
+from dwd.meta.core.absences import barred_from_leading
 from dwd.meta.core.audit.commands import GetTrailHead
 from dwd.meta.core.control.lookup import node_name
 from dwd.meta.core.control.queries import ListJobs
@@ -46,30 +46,36 @@ class LeaderHandover:
         self._survey, self._leaderships, self._history = survey, leaderships, history
         self._meta, self._clock = survey.meta, survey.clock
 
-    def takers(self) -> frozenset[NodeId]:
+    def get_eligible_nodes(self) -> frozenset[NodeId]:
         return eligible_nodes(self._meta.view.topology())
 
-    def willing(self) -> frozenset[NodeId]:
+    def get_preferred_nodes(self) -> frozenset[NodeId]:
         """Returns the eligible nodes from which the balancer would not take leaderships away again."""
-        return self.takers() - not_leading(self._meta.view.topology(), self._clock.unix_ms())
+        return self.get_eligible_nodes() - barred_from_leading(self._meta.view.topology(), self._clock.unix_ms())
 
-    async def away(self, job: RunningJob, going: Collection[NodeId]) -> None:
+    async def transfer_away(self, job: RunningJob, going: Collection[NodeId]) -> None:
         """Transfers all leaderships away from the nodes, and reports the remaining ones until none is left."""
         while True:
             groups = await self._survey.fleet.groups()
             left = [group.name for group in groups if group.leader in going]
             if not left:
                 return
-            moves = moves_away(groups, going, self.willing()) or moves_away(groups, going, self.takers())
+            moves = plan_failover_moves(groups, going, self.get_preferred_nodes()) or plan_failover_moves(
+                groups, going, self.get_eligible_nodes()
+            )
             if not await self._round(job, moves):
-                await job.report(blocker=f"another voter to take over {listed(left)}: see `dwctl raft status`")
+                await job.report(
+                    blocker=f"another voter to take over {format_group_names(left)}: see `dwctl raft status`"
+                )
                 await job.wait(POLL_SECONDS)
 
-    async def back(self, job: RunningJob, coming: Collection[NodeId]) -> None:
+    async def transfer_back(self, job: RunningJob, coming: Collection[NodeId]) -> None:
         """Tries to give the returning nodes their share of leaderships."""
-        await self.attempt(job, lambda groups: moves_back(groups, coming, self.willing().union(coming)))
+        await self.try_transfers(
+            job, lambda groups: plan_failback_moves(groups, coming, self.get_preferred_nodes().union(coming))
+        )
 
-    async def attempt(self, job: RunningJob, moves_of: Callable[[Sequence[GroupFacts]], Sequence[Move]]) -> None:
+    async def try_transfers(self, job: RunningJob, moves_of: Callable[[Sequence[GroupFacts]], Sequence[Move]]) -> None:
         """Makes moves until there are none, or they keep failing. No group is moved twice."""
         failures, moved = 0, set[GroupId]()
         while failures < TRIES_MAX:

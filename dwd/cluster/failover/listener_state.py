@@ -35,7 +35,7 @@ class ListenerState:
         """Sets how clients are treated from now on, since the daemon is stopping."""
         self._stopping = admission
 
-    def stopping(self) -> Admission | None:
+    def get_stop_admission(self) -> Admission | None:
         return self._stopping
 
     def why_not_ready(self) -> str:
@@ -46,9 +46,9 @@ class ListenerState:
             return ""
         return "this node is failed over; run `dwctl failover node NODE --return` to fail back"
 
-    def count(self, requests: Callable[[], int]) -> None:
+    def add_request_counter(self, requests: Callable[[], int]) -> None:
         """Adds a listener's count of requests in progress."""
         self._counters.append(requests)
 
-    def requests(self) -> int:
+    def count_requests(self) -> int:
         return sum(counter() for counter in self._counters)

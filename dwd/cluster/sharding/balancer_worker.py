@@ -14,7 +14,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, GroupId, job_name
 from dwd.base.limits import CALL_SECONDS
-from dwd.cluster.sharding.busy import backup_under_way, jobs_by_shard, shard_jobs
+from dwd.cluster.sharding.busy import find_running_backup, jobs_by_shard, shard_jobs
 from dwd.cluster.sharding.core.balancer import ShardBalancer, Situation
 from dwd.cluster.sharding.core.budget import ChangeBudget
 from dwd.cluster.sharding.core.decisions import Decision, DecisionRow, Hold
@@ -78,8 +78,8 @@ class BalancerWorker:
 
     async def _balance(self) -> None:
         shards = await self._survey.shards()
-        balancer = self._balancer = self._balancer or ShardBalancer(await self._store.seasons())
-        ledger, revision = self._budget = self._budget or await self._store.ledger()
+        balancer = self._balancer = self._balancer or ShardBalancer(await self._store.load_seasons())
+        ledger, revision = self._budget = self._budget or await self._store.read_budget()
         topology, live = self._meta.view.topology(), shard_jobs(self._meta.view)
         state = Situation(
             now_ms=self._clock.unix_ms(),
@@ -89,16 +89,16 @@ class BalancerWorker:
             ledger=ledger,
             job=job_name(live[0].job) if live else "",
             concerned=jobs_by_shard(self._meta.view),
-            backup=backup_under_way(self._meta.view),
+            backup=find_running_backup(self._meta.view),
         )
         balancer.observe(state)
-        keys = {shard.group: await self._survey.keys(shard) for shard in balancer.keys_wanted(state)}
+        keys = {shard.group: await self._survey.read_key_load(shard) for shard in balancer.list_split_candidates(state)}
         for decision in balancer.decide(state, keys):
             row = _build_row(decision, state) if decision.held else await self._start(decision, state, revision)
             watch = balancer.watches[decision.shard]
             refusal = row.considered[-1] if row.held == Hold.REFUSED else ""
             if not refusal or refusal != watch.refusal:
-                await self._store.note(row)
+                await self._store.record_decision(row)
             watch.refusal = refusal
         await self._store.save_seasons(balancer.watches)
 
@@ -111,19 +111,19 @@ class BalancerWorker:
         )
         try:
             plan, _ = await self._jobs.plan(kind, arguments, force=False)  # what is refused costs no budget
-            decision = decision.warned(plan.warnings)
+            decision = decision.with_warnings(plan.warnings)
             if decision.held:
                 return _build_row(decision, seen)
             self._budget = None
-            charged = seen.ledger.charged(decision.keys, seen.now_ms, begins_gap=decision.keeps_gap)
-            await self._store.charge(charged, revision)
+            charged = seen.ledger.with_charge(decision.keys, seen.now_ms, begins_gap=decision.keeps_gap)
+            await self._store.save_budget(charged, revision)
             deadline = self._clock.monotonic() + CALL_SECONDS
             await record(self._meta, event, deadline=deadline)
             job, _ = await self._jobs.start(
                 kind, arguments, agreed="", force=False, asked_by=self.name, deadline=deadline
             )
         except DwError as error:
-            return _build_row(decision.noting(error.message, Hold.REFUSED), seen)
+            return _build_row(decision.with_remark(error.message, Hold.REFUSED), seen)
         return replace(_build_row(decision, seen), job=job_name(job))
 
 
@@ -135,6 +135,6 @@ def _build_row(decision: Decision, state: Situation) -> DecisionRow:
         action=decision.action,
         seen=decision.seen,
         considered=decision.considered,
-        chosen=decision.chosen,
+        chosen=decision.outcome_text,
         held=decision.held or "",
     )

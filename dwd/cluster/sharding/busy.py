@@ -18,7 +18,7 @@ def shard_jobs(view: JobView) -> list[JobRow]:
     return [job for job in view.live_jobs() if job.kind in _KINDS]
 
 
-def backup_under_way(view: JobView) -> str:
+def find_running_backup(view: JobView) -> str:
     """Returns the name of a running backup job, or an empty string. Paused and blocked jobs do not count."""
     going = (job for job in view.live_jobs() if job.state is not JobState.PAUSED and not job.blocker)
     return next((job_name(job.job) for job in going if job.kind == BACKUP_KIND), "")
@@ -40,19 +40,19 @@ def jobs_by_shard(view: JobView) -> dict[GroupId, JobRow]:
     return jobs
 
 
-def job_on(view: JobView, group: GroupId) -> JobRow | None:
+def find_shard_job(view: JobView, group: GroupId) -> JobRow | None:
     """Returns the oldest live job that concerns this shard."""
     return jobs_by_shard(view).get(group)
 
 
-def require_first(view: JobView, job: JobId, group: GroupId) -> None:
+def require_oldest_job(view: JobView, job: JobId, group: GroupId) -> None:
     """Raises Conflict if an older job works on the shard. Two jobs may have been planned concurrently."""
-    first = job_on(view, group)
+    first = find_shard_job(view, group)
     if first is not None and first.job < job:
-        raise in_the_way(first, group)
+        raise shard_busy_error(first, group)
 
 
-def in_the_way(job: JobRow, group: GroupId) -> Conflict:
+def shard_busy_error(job: JobRow, group: GroupId) -> Conflict:
     """Builds the error that says that the shard is busy with this job."""
     name = job_name(job.job)
     hint = f"wait for it with `dwctl job watch {name}`, or cancel it"

@@ -46,10 +46,10 @@ class ClaimsWorker:
         if not self._meta.view.topology().shard_map.last_group:  # no shard was ever split
             return Progress.IDLE
         led = [group for group in self._meta.shards() if self._meta.leads(group)]
-        self._idle_groups.keep(led)
+        self._idle_groups.retain_only(led)
         self._after = {group: after for group, after in self._after.items() if group in led}
         for group in led:
-            if not self._idle_groups.holds(group, self._meta.position(group), self._clock.monotonic()):
+            if not self._idle_groups.is_idle(group, self._meta.position(group), self._clock.monotonic()):
                 await self._page(group)
         return Progress.BUSY if self._after else Progress.IDLE
 
@@ -59,7 +59,7 @@ class ClaimsWorker:
             await self._meta.read_group(group, commands.ListUnusedNames(after=after), deadline=self._make_deadline())
         ).names
         if not unused and after == FROM_THE_START:
-            self._idle_groups.note(group, position)
+            self._idle_groups.mark_idle(group, position)
         by_bucket: defaultdict[str, list[commands.ForeignName]] = defaultdict(list)
         for foreign in unused:
             by_bucket[foreign.bucket].append(foreign)

@@ -9,7 +9,15 @@ from dwd.base.ids import job_name
 from dwd.base.json_form import to_json
 from dwd.base.units import counted
 from dwd.cluster.sharding.core.criteria import MERGED_OBJECTS_MAX
-from dwd.cluster.sharding.resharding import RESERVE, SWITCH, Details, Steps, backup_warnings, details_of, shard_named
+from dwd.cluster.sharding.resharding import (
+    RESERVE,
+    SWITCH,
+    Details,
+    Steps,
+    backup_warnings,
+    details_of,
+    parse_shard_argument,
+)
 from dwd.meta.core.control.commands import SHARD_BUSY
 from dwd.meta.core.shard.queries import GetCounts
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
@@ -29,8 +37,8 @@ class MergeKind:
         self._steps = steps
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
-        steps, topology = self._steps, await self._steps.topology()
-        left, start, cut = shard_named(arguments, topology.shard_map)
+        steps, topology = self._steps, await self._steps.read_topology()
+        left, start, cut = parse_shard_argument(arguments, topology.shard_map)
         right = next((shard.group for shard in topology.shard_map.ranges if shard.start == cut), None)
         if right is None or (span := topology.shard_map.span_of(right)) is None:
             hint = "specify the left one of two adjacent shards; see `dwctl shard list`"

@@ -20,10 +20,10 @@ from dwd.base.json_form import from_json, to_json
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.numbers import parse_number
 from dwd.base.units import counted
-from dwd.cluster.sharding.busy import in_the_way, job_on, require_first
+from dwd.cluster.sharding.busy import find_shard_job, require_oldest_job, shard_busy_error
 from dwd.cluster.sharding.core.decisions import Action
 from dwd.cluster.sharding.core.facts import ShardFacts
-from dwd.cluster.sharding.core.replica_moves import best_target, would_stay
+from dwd.cluster.sharding.core.replica_moves import best_target, is_move_stable
 from dwd.cluster.sharding.survey import ShardSurvey
 from dwd.meta.core import pins
 from dwd.meta.core.absences import AbsenceKind, absences
@@ -60,9 +60,9 @@ class Details:
 
 
 _REACHED: Mapping[str, tuple[str, Callable[[ShardFacts, Details], bool]]] = {
-    LEARN: ("a replica on {target}", lambda shard, move: shard.members.on_node(move.target) is not None),
+    LEARN: ("a replica on {target}", lambda shard, move: shard.members.find_on_node(move.target) is not None),
     CHANGE: ("{target} to catch up", lambda shard, move: move.target in shard.voters),
-    REMOVE: ("removal of the replica on {source}", lambda shard, move: shard.members.on_node(move.source) is None),
+    REMOVE: ("removal of the replica on {source}", lambda shard, move: shard.members.find_on_node(move.source) is None),
 }
 """For each step that waits: what it waits for, in words and as a test."""
 
@@ -85,10 +85,10 @@ class MoveKind:
         topology = self._meta.view.topology()
         group = GroupId(number)
         topology.shard_map.require(group)
-        if live := job_on(self._meta.view, group):
+        if live := find_shard_job(self._meta.view, group):
             if (live.kind, live.arguments) == (self.name, arguments_of(arguments)):
                 return live.plan
-            raise in_the_way(live, group)
+            raise shard_busy_error(live, group)
         shards = await self._survey.shards()
         shard = next((facts for facts in shards if facts.group == group and facts.leader), None)
         if shard is None:
@@ -128,7 +128,7 @@ class MoveKind:
         setting = pins.setting_of(move.group)
         if (await self._topology()).setting(setting) == move.during:
             return
-        require_first(self._meta.view, job.id, move.group)
+        require_oldest_job(self._meta.view, job.id, move.group)
         _require_no_resharding(await self._topology(), move.group)
         if _list_members(await self._read_shard_facts(move)) != move.members:
             raise _overruled_error(move.group)
@@ -193,7 +193,11 @@ def _check_target(
 
 def _build_plan(topology: Topology, shard: ShardFacts, source: NodeId, target: NodeId, *, force: bool) -> JobPlan:
     """Builds the plan of a move. Raises SafetyRefused, or Conflict while the members are changing."""
-    group, present, pinned = shard.group, pins.as_it_is(shard.group, shard.members), pin_of(topology, shard.group)
+    group, present, pinned = (
+        shard.group,
+        pins.pin_current_members(shard.group, shard.members),
+        pin_of(topology, shard.group),
+    )
     settled = pinned.roles == present.roles if pinned else len(shard.voters) == len(present.roles)
     _require_no_resharding(topology, group)
     if shard.members.is_joint or not settled:
@@ -204,9 +208,9 @@ def _build_plan(topology: Topology, shard: ShardFacts, source: NodeId, target: N
     up = frozenset(row.node for row in topology.nodes if row.liveness is Liveness.UP)
     leaving = absences(topology, AbsenceKind.FAILOVER)
     reachable = up if force and source in leaving else up.difference(leaving)
-    warnings = pins.judge(shard.members, new_pin, reachable=reachable, force=force)
+    warnings = pins.check_membership_change(shard.members, new_pin, reachable=reachable, force=force)
     old, new = node_name(topology, source), node_name(topology, target)
-    stays_pinned = pinned is not None or not would_stay(topology, shard, source, target)
+    stays_pinned = pinned is not None or not is_move_stable(topology, shard, source, target)
     if stays_pinned and pinned is None:
         message = f"replacing {old} with {new} would spread shard {group} worse than the cluster requires"
         if not force:

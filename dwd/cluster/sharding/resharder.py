@@ -219,7 +219,7 @@ class Resharder:
             over = set(change.born) >= set(change.voters) or waited >= self._stragglers_seconds
         else:
             running = any(row.job == change.job for row in self._meta.view.live_jobs())
-            over = not running and await call_off(self._meta, change, deadline=self._soon())
+            over = not running and await abort_resharding(self._meta, change, deadline=self._soon())
         if over:
             if self._before_end is not None:
                 await self._before_end()
@@ -252,7 +252,7 @@ class Resharder:
         return self._clock.monotonic() + CALL_SECONDS
 
 
-async def call_off(meta: MetaClient, one: Resharding, *, deadline: float) -> bool:
+async def abort_resharding(meta: MetaClient, one: Resharding, *, deadline: float) -> bool:
     """Aborts a split or merge. Returns False if that is impossible because the first parent has closed."""
     try:
         await meta.shard(one.parents[0], CallOff(resharding=one.id), deadline=deadline)

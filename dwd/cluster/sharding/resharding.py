@@ -15,10 +15,10 @@ from dwd.base.json_form import from_json
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.numbers import parse_number
 from dwd.cluster.sharding import busy
-from dwd.cluster.sharding.resharder import call_off
+from dwd.cluster.sharding.resharder import abort_resharding
 from dwd.meta.client import MetaClient
 from dwd.meta.core import membership
-from dwd.meta.core.command_versions import too_early
+from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import SHARD_BUSY, BeginResharding
 from dwd.meta.core.control.lookup import node_name
 from dwd.meta.core.control.queries import GetTopology, Topology
@@ -67,27 +67,29 @@ class Steps:
         """Returns the deadline for a call that starts now."""
         return self._clock.monotonic() + CALL_SECONDS
 
-    async def topology(self) -> Topology:
+    async def read_topology(self) -> Topology:
         return await self.meta.read(GetTopology(), deadline=self.soon())
 
     async def require_free(self, topology: Topology, parents: Sequence[GroupId]) -> None:
         """Raises Conflict SHARD_BUSY, and SafetyRefused, for shards that cannot be split or merged now."""
         for parent in parents:
-            if job := busy.job_on(self.meta.view, parent):
-                raise busy.in_the_way(job, parent)
+            if job := busy.find_shard_job(self.meta.view, parent):
+                raise busy.shard_busy_error(job, parent)
             if topology.shard_map.resharding_of(parent) is not None:
                 raise _busy_error(parent, "is being split or merged")
             present = decode_configuration((await self._require_ready(parent)).configuration)
             if away := _list_down(topology, [voter.node for voter in data_voters(present).members]):
                 raise _voter_away(parent, away)
-            if present.is_joint or membership.outstanding(membership.wanted(topology, parent, present), present):
+            if present.is_joint or membership.list_pending_changes(
+                membership.compute_target_members(topology, parent, present), present
+            ):
                 raise _busy_error(parent, "is moving to other nodes")
 
     async def reserve(self, job: RunningJob, cut: bytes = b"") -> None:
         """Runs the step RESERVE. From then on, all parent shards have the voters of the first parent."""
         parents = details_of(job).parents
         for parent in parents:
-            busy.require_first(self.meta.view, job.id, parent)
+            busy.require_oldest_job(self.meta.view, job.id, parent)
         standings = [await self._require_ready(parent) for parent in parents]
         voters = data_voters(decode_configuration(standings[0].configuration)).members
         await job.control(BeginResharding(job=job.id, parents=parents, cut=cut, voters=tuple(m.node for m in voters)))
@@ -98,7 +100,7 @@ class Steps:
         Raises SafetyRefused, with nothing changed, where a voter goes down before that.
         """
         deadline = self._clock.monotonic() + READY_SECONDS_MAX
-        topology, closed = await self.topology(), False
+        topology, closed = await self.read_topology(), False
         while change := _find_resharding(job, topology):
             closed = closed or change.published or await self._try_to_close(job, change, topology, deadline)
             if closed:
@@ -106,7 +108,7 @@ class Steps:
             await job.wait(LOOK_SECONDS)
             topology = self.meta.view.topology()
             if _find_resharding(job, topology) is None:  # this node's copy may be from before the reservation
-                topology = await self.topology()
+                topology = await self.read_topology()
         if not all(map(topology.shard_map.has_replaced, details_of(job).parents)):
             raise Conflict("shard.called_off", "the operation was aborted; nothing was changed", hint="start it again")
 
@@ -125,7 +127,7 @@ class Steps:
 
     async def children(self, job: RunningJob) -> list[GroupId]:
         """Returns the shards that have the parents' keys now. The first may have been merged with its neighbour."""
-        details, ranges = details_of(job), (await self.topology()).shard_map.ranges
+        details, ranges = details_of(job), (await self.read_topology()).shard_map.ranges
         first = max(span.start for span in ranges if span.start <= details.start)
         return [span.group for span in ranges if first <= span.start < details.end]
 
@@ -145,7 +147,7 @@ class Steps:
         away = _list_down(topology, one.voters)
         waiting = _describe_wait(topology, one.voters, one.ready, "copy the shard")
         if away or (waiting and self._clock.monotonic() > patience):
-            if not await call_off(self.meta, one, deadline=self.soon()):
+            if not await abort_resharding(self.meta, one, deadline=self.soon()):
                 return True
             hint = "run `dwctl worker list` to see what is blocking the worker shards.reshard"
             raise _voter_away(one.parents[0], away) if away else SafetyRefused("shard.not_ready", waiting, hint=hint)
@@ -166,7 +168,7 @@ class Steps:
         except WrongShard as error:
             raise _busy_error(parent, "has just been split or merged") from error
         if standing.version < max(schema.VERSION, self.meta.version(CONTROL_GROUP)):
-            raise too_early("splitting or merging", max(schema.VERSION, standing.version + 1))
+            raise version_needed_error("splitting or merging", max(schema.VERSION, standing.version + 1))
         if standing.version > self.meta.version(CONTROL_GROUP) >= AUTOMATIC:
             raise _busy_error(
                 parent, "has a newer version than the control group, as happens during an upgrade rollback"
@@ -181,7 +183,9 @@ class Steps:
         return await self.meta.read_group(group, GetShardStanding(), deadline=self.soon())
 
 
-def shard_named(arguments: Mapping[str, str], shard_map: ShardMap, *others: str) -> tuple[GroupId, bytes, bytes]:
+def parse_shard_argument(
+    arguments: Mapping[str, str], shard_map: ShardMap, *others: str
+) -> tuple[GroupId, bytes, bytes]:
     """Returns the shard that a job's arguments name, with its key bounds.
 
     `others` lists the other allowed arguments. Raises InvalidArgument or NotFound.

@@ -18,7 +18,7 @@ from dwd.cluster.sharding.resharding import (
     Steps,
     backup_warnings,
     details_of,
-    shard_named,
+    parse_shard_argument,
 )
 from dwd.meta.core.shard.queries import GetCounts
 from dwd.meta.core.shard.resharding.commands import FindMedian
@@ -38,8 +38,8 @@ class SplitKind:
         self._steps = steps
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
-        steps, topology = self._steps, await self._steps.topology()
-        shard, start, end = shard_named(arguments, topology.shard_map, AT)
+        steps, topology = self._steps, await self._steps.read_topology()
+        shard, start, end = parse_shard_argument(arguments, topology.shard_map, AT)
         await steps.require_free(topology, (shard,))
         cut = await self._choose_split_key(arguments, shard)
         if not start < cut < end:

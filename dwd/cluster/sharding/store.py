@@ -14,7 +14,7 @@ from dwd.cluster.sharding.core.forecast import Seasons
 from dwd.cluster.sharding.core.watch import Watch
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.records.commands import ABSENT
-from dwd.meta.records import Records, numbered
+from dwd.meta.records import Records, zero_padded_name
 
 DECISIONS_KEPT = 500
 SAVE_SECONDS = 3_600.0
@@ -32,9 +32,9 @@ class BalancerStore:
         self._seasons = Records(_SEASONS, Seasons, meta=meta, clock=clock)
         self._saved: dict[GroupId, float] = {}
 
-    async def note(self, row: DecisionRow) -> None:
+    async def record_decision(self, row: DecisionRow) -> None:
         """Stores a decision, keyed by the control group's log index so that a wrong clock cannot reorder decisions."""
-        await self._decisions.put(numbered(self._meta.position(CONTROL_GROUP)), row)
+        await self._decisions.put(zero_padded_name(self._meta.position(CONTROL_GROUP)), row)
         await self._decisions.trim(DECISIONS_KEPT)
 
     async def decisions(self, shard: int, limit: int) -> list[DecisionRow]:
@@ -42,16 +42,16 @@ class BalancerStore:
         rows = [record.value async for record in self._decisions.each() if shard in {0, record.value.shard}]
         return list(deque(rows, maxlen=limit))
 
-    async def ledger(self) -> tuple[ChangeBudget, int]:
+    async def read_budget(self) -> tuple[ChangeBudget, int]:
         """Returns the change budget and its revision."""
         record = await self._ledgers.find(_ONE)
         return (record.value, record.revision) if record else (ChangeBudget(), ABSENT)
 
-    async def charge(self, ledger: ChangeBudget, revision: int) -> None:
+    async def save_budget(self, ledger: ChangeBudget, revision: int) -> None:
         """Saves the updated budget. Raises Conflict if another leader has changed it since `revision`."""
         await self._ledgers.put(_ONE, ledger, expected=revision)
 
-    async def seasons(self) -> dict[GroupId, Seasons]:
+    async def load_seasons(self) -> dict[GroupId, Seasons]:
         """Returns the seasons that earlier leaders saved."""
         seasons = {}
         if self._meta.view.has_records(_SEASONS):
@@ -62,11 +62,11 @@ class BalancerStore:
     async def save_seasons(self, watches: Mapping[GroupId, Watch]) -> None:
         """Saves a batch of seasonal patterns, the longest unsaved first, and removes those of deleted shards."""
         now = self._clock.monotonic()
-        shaped = (group for group, watch in watches.items() if watch.forecaster.seasons.have_shape)
+        shaped = (group for group, watch in watches.items() if watch.forecaster.seasons.has_daily_pattern)
         for saved, group in sorted((self._saved.get(group, -math.inf), group) for group in shaped)[:SAVES_AT_ONCE]:
             if now - saved >= SAVE_SECONDS:
-                await self._seasons.put(numbered(group), watches[group].forecaster.seasons)
+                await self._seasons.put(zero_padded_name(group), watches[group].forecaster.seasons)
                 self._saved[group] = now
         for group in sorted(self._saved.keys() - watches.keys())[:SAVES_AT_ONCE]:
-            await self._seasons.remove(numbered(group))
+            await self._seasons.remove(zero_padded_name(group))
             del self._saved[group]

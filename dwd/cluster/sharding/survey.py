@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Protocol
 
 from dwd.base.ids import GroupId, NodeId
-from dwd.cluster.sharding.core.facts import Report, ShardFacts, combined
-from dwd.cluster.sharding.core.keys import KeyLoad, summed
+from dwd.cluster.sharding.core.facts import Report, ShardFacts, combine_shard_reports
+from dwd.cluster.sharding.core.keys import KeyLoad, sum_key_loads
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.jobs.ports import JobView
 from dwd.runtime.concurrency import fan_out
@@ -30,20 +30,20 @@ class ShardSurvey:
     async def shards(self) -> tuple[ShardFacts, ...]:
         """Returns all shards in the order of keys."""
         reports = await self._ask(None, (), keys=False)
-        return combined(self._view.topology().shard_map.ranges, reports)
+        return combine_shard_reports(self._view.topology().shard_map.ranges, reports)
 
     async def shard(self, group: int, *, among: Collection[NodeId] | None = None) -> ShardFacts:
         """Returns one shard, as these nodes or all of them see it. Raises NotFound."""
         reports = await self._ask(among, (GroupId(group),), keys=False)
         shard_map = self._view.topology().shard_map
         shard_map.require(GroupId(group))
-        return next(shard for shard in combined(shard_map.ranges, reports) if shard.group == group)
+        return next(shard for shard in combine_shard_reports(shard_map.ranges, reports) if shard.group == group)
 
-    async def keys(self, shard: ShardFacts) -> KeyLoad:
+    async def read_key_load(self, shard: ShardFacts) -> KeyLoad:
         """Returns the shard's load by key, querying only its members."""
         members = [member.node for member in shard.members.members]
         reports = await self._ask(members or None, (shard.group,), keys=True)
-        return summed([report.keys for report in reports if report.keys])
+        return sum_key_loads([report.keys for report in reports if report.keys])
 
     async def _ask(self, among: Iterable[NodeId] | None, groups: Collection[GroupId], *, keys: bool) -> list[Report]:
         up = {row.node for row in self._view.topology().nodes if row.liveness is Liveness.UP}

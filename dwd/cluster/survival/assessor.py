@@ -17,7 +17,7 @@ from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.survival.core.goals import BucketGoal, GoalChecker, GoalStatus
 from dwd.cluster.survival.core.snapshot import BlockCounts, SurvivalSnapshot, block_counts_of
 from dwd.meta.core import absences
-from dwd.meta.core.command_versions import too_early
+from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import EVERY_BUCKET, GetCounts, GetHoldings, Holding
 from dwd.runtime.concurrency import fan_out
@@ -40,13 +40,13 @@ class Assessor:
     def require_version(self, what: str) -> None:
         """Raises Conflict while some node may run a daemon that would ignore `what`."""
         if self._meta.version(CONTROL_GROUP) < absences.VERSION:
-            raise too_early(what, absences.VERSION)
+            raise version_needed_error(what, absences.VERSION)
 
     async def picture(self) -> SurvivalSnapshot:
         """Takes a snapshot of the cluster's groups, devices, layouts and block counts."""
         survey = self.survey
         groups, spaces, (stock, epochs) = await asyncio.gather(
-            survey.settled_groups(), survey.fleet.spaces(), self._stored()
+            survey.read_stable_groups(), survey.fleet.spaces(), self._stored()
         )
         topology = self._meta.view.topology()
         named = (row.epoch for row in topology.layouts if row.epoch in epochs or (stock.silent and not row.retired))
@@ -61,7 +61,7 @@ class Assessor:
             now_ms=self._clock.unix_ms(),
         )
 
-    async def verdicts(self, buckets: Sequence[BucketRow]) -> list[tuple[BucketGoal, GoalStatus]]:
+    async def check_goals(self, buckets: Sequence[BucketRow]) -> list[tuple[BucketGoal, GoalStatus]]:
         """Returns the goal status of each bucket that has a goal."""
         topology = self._meta.view.topology()
         policies = {row.name: policy for row in buckets if (policy := policy_of(row, topology)).goal is not Goal.NONE}
@@ -84,7 +84,7 @@ class Assessor:
             counts = await self._meta.read_group(group, GetCounts(), deadline=deadline)
             held = await self._read_holdings((EVERY_BUCKET, group), deadline)
             if counts.blocks and not held:  # an earlier daemon knows only of single buckets
-                raise too_early("counting all blocks", absences.VERSION)
+                raise version_needed_error("counting all blocks", absences.VERSION)
             return held, [use.epoch for use in counts.epochs if use.blocks]
 
         shards = self._meta.shards()
@@ -106,4 +106,4 @@ class Assessor:
 
 def _check_goals(snapshot: SurvivalSnapshot, goals: Sequence[BucketGoal]) -> list[tuple[BucketGoal, GoalStatus]]:
     checker = GoalChecker(snapshot)
-    return [(goal, checker.judge(goal)) for goal in goals]
+    return [(goal, checker.check_goal(goal)) for goal in goals]

@@ -50,7 +50,7 @@ class Autopilot:
         self._meta, self._jobs, self._clock, self._now_ms = meta, jobs, clock, now_ms
         self._waiting_since: float | None = None
 
-    async def review(self) -> list[DeadNode]:
+    async def review_dead_nodes(self) -> list[DeadNode]:
         """Returns the nodes that are down, with what keeps each from being removed now. Raises what planning raises."""
         dead = self._list_dead()
         due = [node.row for node in dead if not node.waits_for]
@@ -87,7 +87,7 @@ class Autopilot:
             over=True, kind=RemoveKind.name, limit=REMOVALS_READ, deadline=self._make_deadline()
         )
         for job in page.jobs:
-            if job.over and job.arguments == arguments_of(arguments) and job.created > row.liveness_since:
+            if job.is_finished and job.arguments == arguments_of(arguments) and job.created > row.liveness_since:
                 return (
                     f"an earlier removal ended as {job.state.name.lower()} (job {job_name(job.job)}), so an "
                     "operator must remove it"

@@ -15,7 +15,7 @@ from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import DAY_SECONDS, format_duration
-from dwd.meta.core.absences import Absence, AbsenceKind, Notice, absences, announcement, check_reason
+from dwd.meta.core.absences import Absence, AbsenceKind, Notice, absence_command, absences, check_reason
 from dwd.meta.core.control.events.commands import Cause, RecordEvent
 from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.control.rows import Liveness, NodeRow
@@ -51,7 +51,7 @@ class Maintenance:
         notice = Notice(seconds=seconds, by=by, reason=check_reason(reason), asked_ms=self._now_ms())
         for row in nodes:
             await self._meta.control(
-                announcement(AbsenceKind.MAINTENANCE, row.node, notice), deadline=self._make_deadline()
+                absence_command(AbsenceKind.MAINTENANCE, row.node, notice), deadline=self._make_deadline()
             )
             text = f"{row.name} is in maintenance for {format_duration(seconds)}{reason and ': '}{reason}"
             event = RecordEvent(kind=BEGAN, text=text, about=(subjects.node(row.name),), by=by)
@@ -65,7 +65,7 @@ class Maintenance:
         for row in nodes:
             if row.node in present and present[row.node].notice.seconds:
                 await self._meta.control(
-                    announcement(AbsenceKind.MAINTENANCE, row.node, notice), deadline=self._make_deadline()
+                    absence_command(AbsenceKind.MAINTENANCE, row.node, notice), deadline=self._make_deadline()
                 )
 
     async def work(self) -> Progress:
@@ -76,14 +76,14 @@ class Maintenance:
         self._recorded.intersection_update(all_absences)
         for absence in all_absences:
             row = topology.node(absence.node)
-            if row is not None and absence.holds(now_ms):
+            if row is not None and absence.is_active(now_ms):
                 continue
             if row is not None and absence.kind is AbsenceKind.MAINTENANCE:
                 await self._record_end(absence, row)
                 if row.liveness is Liveness.DOWN:
                     continue
             with suppress(Conflict):  # an operator has renewed it
-                await self._meta.control(absence.withdrawal(), deadline=self._make_deadline())
+                await self._meta.control(absence.removal_command(), deadline=self._make_deadline())
         return Progress.IDLE
 
     async def _record_end(self, absence: Absence, row: NodeRow) -> None:

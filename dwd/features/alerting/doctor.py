@@ -30,7 +30,7 @@ class Alerting:
 async def _gather(context: FeatureContext) -> Alerting:
     snapshot = await alert_service(context).snapshot(nearby=True)
     dead = dead_letters(snapshot.stored.deliveries.values())
-    return Alerting(channels=len(snapshot.config.channels), unheard=snapshot.unheard_rules(), dead_letters=dead)
+    return Alerting(channels=len(snapshot.config.channels), unheard=snapshot.unrouted_rules(), dead_letters=dead)
 
 
 @check(

@@ -98,7 +98,7 @@ class Evaluator:
         """Runs the rules' queries. Returns the readings, and the error of each span that failed."""
         needs: dict[Span, list[Need]] = defaultdict(list)
         wanted = (need for rule in rules for need in self._last[rule.name].needs)
-        for need in dict.fromkeys((UPTIME.need(), LEADERLESS.need(), MEMBER_DOWN.need(), *wanted)):
+        for need in dict.fromkeys((UPTIME.query_over(), LEADERLESS.query_over(), MEMBER_DOWN.query_over(), *wanted)):
             needs[need.span].append(need)
         series: dict[Need, tuple[Series, ...]] = {}
         silent, failures = set[str](), {}

@@ -9,15 +9,15 @@ from typing import Literal, cast
 from pydantic import Field
 
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.kinds.fields import Seconds, blaming, conceal, reserve_name
+from dwd.api.admin.kinds.fields import Seconds, attribute_errors_to, reserve_name, wrap_secret
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, Secret, reveal
 from dwd.api.admin.remotes import check_authority
 from dwd.base.errors import InvalidArgument
 from dwd.features.alerting.channels.core.channel import Channel, Mail, OpsGenieOptions, Secrets
-from dwd.features.alerting.channels.core.checks import checked, parse_kind, parse_severities
+from dwd.features.alerting.channels.core.checks import parse_kind, parse_severities, validate_channel
 from dwd.features.alerting.channels.store import CHANNELS_MAX, ChannelStore
 from dwd.features.alerting.core.rule import Rule, Severity
-from dwd.features.alerting.core.typed_matchers import checked_matchers, spelled_label
+from dwd.features.alerting.core.typed_matchers import checked_matchers, normalize_label
 from dwd.features.alerting.engine.core import overrides, policies
 from dwd.features.alerting.engine.core.engine_state import Draft
 from dwd.features.alerting.engine.core.values import Policy, RuleOverride, Step
@@ -88,16 +88,16 @@ class ChannelHandler(Handler[ChannelEntry]):
     async def read(self) -> dict[str, ChannelEntry]:
         store = ChannelStore(meta=self.context.meta, clock=self.context.clock, ring=self.context.keyring())
         self._names = {channel.name for channel in store.known()}
-        return {channel.name: _describe_channel(*store.open_known(channel.name)) for channel in store.known()}
+        return {channel.name: _describe_channel(*store.decrypt_cached(channel.name)) for channel in store.known()}
 
     def normalize(self, name: str, wanted: ChannelEntry, current: ChannelEntry | None) -> ChannelEntry:
         is_same = current and (current.kind, current.email.user) == (wanted.kind, wanted.email.user)
         entry = super().normalize(name, wanted, current if is_same else None)
-        with blaming("kind"):
+        with attribute_errors_to("kind"):
             kind = parse_kind(entry.kind)
-        with blaming("severities"):
+        with attribute_errors_to("severities"):
             severities = parse_severities(entry.severities)
-        with blaming("matchers"):
+        with attribute_errors_to("matchers"):
             matchers = checked_matchers(entry.matchers, _get_rules(self.context))
         channel = Channel(
             name=name,
@@ -113,7 +113,7 @@ class ChannelHandler(Handler[ChannelEntry]):
         )
         secrets = Secrets(url=reveal(entry.secret_url), key=reveal(entry.secret))
         try:
-            entry = _describe_channel(checked(channel, secrets), secrets)
+            entry = _describe_channel(validate_channel(channel, secrets), secrets)
         except InvalidArgument as error:
             fields = "check secret, secret_url, endpoint, networks and email"
             raise InvalidField("", error.message, hint=fields if "--" in error.hint else error.hint) from None
@@ -123,7 +123,7 @@ class ChannelHandler(Handler[ChannelEntry]):
 
     async def plan_put(self, name: str, wanted: ChannelEntry, current: ChannelEntry | None) -> list[Call]:
         reserve_name(self._names, name, CHANNELS_MAX, "channels")
-        with blaming("authority"):
+        with attribute_errors_to("authority"):
             check_authority(wanted.authority.encode())
         fields = {
             **wanted.model_dump(),
@@ -163,14 +163,14 @@ class EscalationHandler(Handler[EscalationEntry]):
 
     def _parse(self, name: str, entry: EscalationEntry) -> Policy:
         rules = _get_rules(self.context)
-        with blaming("matchers"):
+        with attribute_errors_to("matchers"):
             matchers = checked_matchers(entry.matchers, rules)
         return Policy(
             name=name,
             matchers=matchers,
             steps=tuple(Step(**dict(step)) for step in entry.steps),
             remind_seconds=entry.remind_seconds,
-            group_by=tuple(spelled_label(label, rules) for label in entry.group_by),
+            group_by=tuple(normalize_label(label, rules) for label in entry.group_by),
         )
 
 
@@ -222,8 +222,8 @@ def _describe_channel(channel: Channel, secrets: Secrets) -> ChannelEntry:
     severities = tuple(severity.name.lower() for severity in channel.severities) or ("none",)
     return ChannelEntry(
         kind=channel.kind.value,
-        secret=conceal(secrets.key),
-        secret_url=conceal(secrets.url),
+        secret=wrap_secret(secrets.key),
+        secret_url=wrap_secret(secrets.url),
         endpoint="" if secrets.url else channel.endpoint,
         severities=() if len(severities) == len(Severity) else severities,
         matchers=tuple(map(str, channel.matchers)),

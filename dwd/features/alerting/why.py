@@ -10,7 +10,7 @@ from dwd.base import subjects
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.units import format_duration
 from dwd.features.alerting.engine.core import events
-from dwd.features.alerting.engine.core.overrides import in_force
+from dwd.features.alerting.engine.core.overrides import effective_rules
 from dwd.features.alerting.engine.core.values import Alert, State
 from dwd.features.alerting.engine.service import AlertSnapshot
 from dwd.features.alerting.wiring import alert_service
@@ -21,12 +21,12 @@ async def explain(context: FeatureContext, _seen: ClusterSnapshot, name: str) ->
     """Explains an alert, or returns None. `name` is an ID like a17, or a rule that has an open alert."""
     snapshot = await alert_service(context).snapshot()
     try:
-        return explained(snapshot, await alert_service(context).find(snapshot, name))
+        return explain_alert(snapshot, await alert_service(context).find(snapshot, name))
     except (InvalidArgument, NotFound):
         return None
 
 
-def explained(snapshot: AlertSnapshot, alert: Alert) -> Explanation:
+def explain_alert(snapshot: AlertSnapshot, alert: Alert) -> Explanation:
     by = alert.resolved_by if alert.state is State.RESOLVED else alert.acknowledged_by
     status = f"{alert.severity.name.lower()}, {alert.state}{by and ' by '}{by}"
     alert_subjects = (subjects.alert(alert.name),) if alert.number else ()
@@ -42,7 +42,7 @@ def explained(snapshot: AlertSnapshot, alert: Alert) -> Explanation:
 
 
 def _explain_condition(snapshot: AlertSnapshot, alert: Alert) -> Iterator[Reason]:
-    rule = in_force(snapshot.config.rules, snapshot.stored.tunings).get(alert.rule)
+    rule = effective_rules(snapshot.config.rules, snapshot.stored.tunings).get(alert.rule)
     if rule is None:
         yield Reason(about="resolution", waits_for="the control group leader, because the rule is disabled")
     elif alert.clear_steady_ms is not None:

@@ -37,7 +37,7 @@ def start(context: FeatureContext) -> None:
     context.workers.add(watch)
     wake = partial(context.workers.wake, watch.name)
     context.stack.callback(context.meta.view.watch(wake, frozenset({Part.TOPOLOGY})))
-    context.stack.enter_context(watch.exported())
+    context.stack.enter_context(watch.export_gauges())
 
 
 @per_node
@@ -97,7 +97,7 @@ def alert_service(context: FeatureContext) -> AlertService:
 
     context.stack.callback(host.watch(CONTROL_GROUP, lambda *_: workers.wake(evaluation.name)))
     context.stack.callback(meta.view.watch(begin_if_due, frozenset({Part.TOPOLOGY})))  # a new version touches it
-    context.stack.enter_context(gauges.exported(lambda: store.last if evaluation.tenure() else None, channels))
+    context.stack.enter_context(gauges.export_gauges(lambda: store.last if evaluation.tenure() else None, channels))
     return AlertService(
         store=store, config=config, unix_ms=host.unix_ms, quorum=quorum, evaluation=evaluation, quorum_loss=quorum_loss
     )

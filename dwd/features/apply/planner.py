@@ -67,7 +67,7 @@ class Planner:
                 raise InvalidArgument("config.invalid", f"unknown section {section[:64]!r}", hint=hint)
             handler = self._handlers[section]
             require_method(self._role, PREFIX + handler.read_method)
-            async for name, entry in take_turns(sorted((await self._read(section)).items())):
+            async for name, entry in iter_yielding(sorted((await self._read(section)).items())):
                 document.setdefault(section, {})[name] = find_format(handler.model).export(section, name, entry)
         return document
 
@@ -96,7 +96,7 @@ class Planner:
         handler, calls = self._handlers[section], {}
         require_method(self._role, PREFIX + handler.read_method)
         stored, entry_format = await self._read(section), find_format(handler.model)
-        async for name, value in take_turns(entries.items()):
+        async for name, value in iter_yielding(entries.items()):
             with self._collect_problems(section, name):
                 current = stored.get(name)
                 wanted = entry_format.parse(value, current)
@@ -146,7 +146,7 @@ class Planner:
 
     async def _plan_removals(self, section: str, entries: Mapping[str, Any]) -> None:
         handler, stored, calls = self._handlers[section], await self._read(section), {}
-        async for name in take_turns(sorted(stored.keys() - entries.keys())):
+        async for name in iter_yielding(sorted(stored.keys() - entries.keys())):
             with self._collect_problems(section, name):
                 if removal := await handler.plan_removal(name, stored[name]):
                     calls[name] = removal
@@ -166,7 +166,7 @@ class Planner:
 
     async def _check_references(self, document: Mapping[str, Mapping[str, Any]]) -> None:
         for section, entries in self._wanted.items():
-            async for name, entry in take_turns(entries.items()):
+            async for name, entry in iter_yielding(entries.items()):
                 for target in self._handlers[section].list_references(name, entry):
                     stored, given = await self._read(target.kind), document.get(target.kind, {})
                     exists = target.exists or target.name in stored or target.name in given
@@ -179,7 +179,7 @@ class Planner:
     async def _check_unused(self) -> None:
         removed = {(change.section, change.name) for change in self._plan.changes if change.action == "remove"}
         for section, handler in self._handlers.items() if removed else ():
-            async for name, entry in take_turns((await self._read(section) | self._wanted.get(section, {})).items()):
+            async for name, entry in iter_yielding((await self._read(section) | self._wanted.get(section, {})).items()):
                 for target in () if (section, name) in removed else handler.list_references(name, entry):
                     if (target.kind, target.name) in removed:
                         message = f"it cannot be pruned, because {section}/{name} uses it"
@@ -201,7 +201,7 @@ class Planner:
             problems.append(Problem((*path, *inner), error.message, error.hint or SCHEMA_HINT))
 
 
-async def take_turns(items: Iterable[T]) -> AsyncIterator[T]:
+async def iter_yielding(items: Iterable[T]) -> AsyncIterator[T]:
     """Yields the items, and lets other requests run in between."""
     for count, item in enumerate(items, start=1):
         yield item

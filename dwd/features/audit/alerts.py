@@ -4,7 +4,7 @@ from dwd.base.ids import AUDIT_GROUP
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Rule, Severity
-from dwd.features.alerting.rules.signals import HOUR, MINUTE, gain, level
+from dwd.features.alerting.rules.signals import HOUR, MINUTE, increase, level
 from dwd.runtime.observability.query import NODE
 
 _RUNBOOK = "docs/how-to/audit-log.md#repair-the-audit-log"
@@ -61,7 +61,7 @@ RULES = (
     ),
     Rule(
         name="AuditGap",
-        condition=Rate(gain("dwd.audit.lost", NODE, seconds=HOUR), 1, "Lost audit events: {value}"),
+        condition=Rate(increase("dwd.audit.lost", NODE, seconds=HOUR), 1, "Lost audit events: {value}"),
         severity=Severity.CRITICAL,
         for_seconds=0,
         clear_seconds=10 * MINUTE,
@@ -75,7 +75,7 @@ RULES = (
     ),
     Rule(
         name="AuditChainBroken",
-        condition=Rate(gain("dwd.audit.chain_breaks", NODE, seconds=HOUR), 1, "Failed integrity checks: {value}"),
+        condition=Rate(increase("dwd.audit.chain_breaks", NODE, seconds=HOUR), 1, "Failed integrity checks: {value}"),
         severity=Severity.CRITICAL,
         for_seconds=0,
         clear_seconds=10 * MINUTE,

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from dwd.api.admin.kinds.fields import Count, blaming, conceal, reserve_name
+from dwd.api.admin.kinds.fields import Count, attribute_errors_to, reserve_name, wrap_secret
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Secret, reveal
 from dwd.api.admin.remotes import check_authority
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
 from dwd.features.audit.api.siem import check_identity
-from dwd.features.audit.siem.core.sinks import OVER_SYSLOG, Sink, SinkKind, checked, vendor_port
+from dwd.features.audit.siem.core.sinks import OVER_SYSLOG, Sink, SinkKind, validate_sink, vendor_port
 from dwd.features.audit.siem.delivery import with_message_size
 from dwd.features.audit.siem.store import SINKS_MAX, SinkStore
 
@@ -36,7 +36,7 @@ class SinkHandler(Handler[SinkEntry]):
 
     async def read(self) -> dict[str, SinkEntry]:
         store = SinkStore(self.context.meta, self.context.clock, self.context.keyring())
-        entries = {record.name: _describe_sink(record.value, store.secret(record)) for record in store.known()}
+        entries = {record.name: _describe_sink(record.value, store.secret(record)) for record in store.list_cached()}
         self._names = set(entries)
         return entries
 
@@ -47,7 +47,7 @@ class SinkHandler(Handler[SinkEntry]):
         if port := vendor_port(sink):
             raise InvalidField("endpoint", "the port is missing", hint=f"add :{port} or :443")
         try:
-            sink = checked(sink, secret)
+            sink = validate_sink(sink, secret)
         except InvalidArgument as error:
             fields = "check secret, user, networks and message_bytes_max"
             raise InvalidField("", error.message, hint=fields if "--" in error.hint else error.hint) from None
@@ -59,10 +59,10 @@ class SinkHandler(Handler[SinkEntry]):
     async def plan_put(self, name: str, wanted: SinkEntry, current: SinkEntry | None) -> list[Call]:
         reserve_name(self._names, name, SINKS_MAX, "sinks")
         authority, secret = wanted.authority.encode(), reveal(wanted.secret)
-        with blaming("authority"):
+        with attribute_errors_to("authority"):
             check_authority(authority)
         if wanted.kind in OVER_SYSLOG and secret:
-            with blaming("secret"):
+            with attribute_errors_to("secret"):
                 await check_identity(secret)
         fields = {**dict(wanted), "name": name, "authority": authority, "secret": secret, "replace": bool(current)}
         return [Call("Siem/AddSink", fields)]
@@ -75,7 +75,7 @@ def _describe_sink(sink: Sink, secret: str) -> SinkEntry:
     return SinkEntry(
         kind=sink.kind,
         endpoint=sink.endpoint,
-        secret=conceal(secret),
+        secret=wrap_secret(secret),
         user=sink.user,
         index=sink.index,
         security_only=sink.security_only,

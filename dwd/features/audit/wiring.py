@@ -56,7 +56,7 @@ def install_audit_hook(
     shortages = DiskShortages(view)
     auditor, levels = RequestAuditor(audit, clock, refused, lambda: bool(shortages.by_node())), Levels()
     middleware.witness = auditor
-    middleware.quotas.append(auditor.limit)
+    middleware.quotas.append(auditor.require_space)
     middleware.observers.append(auditor.observe)
     middleware.demands.append(lambda request: levels.of(view.topology(), request.bucket))
     try:

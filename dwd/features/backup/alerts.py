@@ -3,7 +3,7 @@
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Rule, Severity
-from dwd.features.alerting.rules.signals import HOUR, MINUTE, flag, gain, level
+from dwd.features.alerting.rules.signals import HOUR, MINUTE, flag, increase, level
 from dwd.meta.copy_status import LOSS_SECONDS_MAX
 from dwd.runtime.observability.query import NODE
 
@@ -32,7 +32,7 @@ RULES = (
     ),
     Rule(
         name="JobFailed",
-        condition=Rate(gain("dwd.jobs.ended", "kind", seconds=HOUR, state="failed"), 1, "Failed jobs: {value}"),
+        condition=Rate(increase("dwd.jobs.ended", "kind", seconds=HOUR, state="failed"), 1, "Failed jobs: {value}"),
         severity=Severity.WARNING,
         for_seconds=0,
         clear_seconds=MINUTE,

@@ -32,12 +32,12 @@ from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.queries import ListAccessKeys, ListApiTokens, ListNamedKeys, ListRemotes, ListUsers
 from dwd.meta.core.control.records.commands import ListRecords, RecordRow
 from dwd.meta.core.control.rows import ApiTokenRow, BucketRow, RemoteRow, Standing, UserRow
-from dwd.meta.records import each_row
+from dwd.meta.records import iter_record_rows
 from dwd.meta.view import ControlView
 from dwd.net.keys import access_keys, remote_keys
 from dwd.net.keys.vault import is_in_vault
 from dwd.net.pki.rewrap import RECORD_PURPOSE
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 BUCKETS_A_TURN = 64
 RECORDS_A_TURN = 200
@@ -69,10 +69,10 @@ async def save_control(dr: DrContext, scope: Scope) -> SavedControl:
     remotes = await meta.read(ListRemotes(), deadline=dr.deadline())
     return replace(
         keys,
-        buckets=tuple(await in_turns(collect(buckets, BUCKETS_A_TURN))),
+        buckets=tuple(await run_in_steps(collect(buckets, BUCKETS_A_TURN))),
         tokens=tuple([token async for token in _list_tokens(dr)]),
         users=tuple([user async for user in _save_users(dr)]),
-        entities=tuple(await in_turns(collect(_save_entities(view), BUCKETS_A_TURN))),
+        entities=tuple(await run_in_steps(collect(_save_entities(view), BUCKETS_A_TURN))),
         settings=tuple(portable[""]),
         deleted_buckets=tuple((name, tuple(own)) for name, own in portable.items() if name and not view.bucket(name)),
         local_settings=tuple(local),
@@ -88,7 +88,7 @@ async def save_records(dr: DrContext) -> SavedRecords:
     for kind, rule in collect_saved_records().items():
         async for row in record_rows(dr, kind):
             try:
-                records.append(opened_record(dr, row, rule))
+                records.append(decrypt_record(dr, row, rule))
             except (Corrupt, VersionRefused, ValueError):  # one damaged record must not stop every backup
                 left_out.append(f"the damaged record {row.path}")
     return SavedRecords(records=tuple(records), left_out=tuple(left_out))
@@ -98,11 +98,13 @@ async def record_rows(dr: DrContext, kind: str) -> AsyncIterator[RecordRow]:
     """Yields the records of a kind from this node's replica of the control group."""
     if dr.meta.view.has_records(kind):
         query = ListRecords(prefix=f"{kind}/", limit=RECORDS_A_TURN)
-        async for row in each_row(lambda page: dr.meta.read_nearby(CONTROL_GROUP, page, deadline=dr.deadline()), query):
+        async for row in iter_record_rows(
+            lambda page: dr.meta.read_nearby(CONTROL_GROUP, page, deadline=dr.deadline()), query
+        ):
             yield row
 
 
-def opened_record(dr: DrContext, row: RecordRow, fate: Saved | None = None) -> SavedRecord:
+def decrypt_record(dr: DrContext, row: RecordRow, fate: Saved | None = None) -> SavedRecord:
     """Decrypts a record's secret and drops its progress fields. Raises Corrupt, VersionRefused, ValueError."""
     body = row.body
     if fate and fate.progress:

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Iterable
 from typing import Any, cast
 
-from dwd.api.admin.kinds.fields import Bytes, Count, Seconds, blaming, reserve_name
+from dwd.api.admin.kinds.fields import Bytes, Count, Seconds, attribute_errors_to, reserve_name
 from dwd.api.admin.kinds.handler import (
     Call,
     Entry,
@@ -156,7 +156,7 @@ class RepositoryHandler(Handler[RepositoryEntry]):
         if wanted.read_only + wanted.take_over != bool(wanted.identity) or not (wanted.identity or wanted.recipients):
             hint = "give `recipients` for a new one, or `identity` with either `read_only` or `take_over`"
             raise InvalidField("", "it is not clear whether to create or to attach this repository", hint=hint)
-        with blaming("identity"):
+        with attribute_errors_to("identity"):
             identity = parse_identity(reveal(wanted.identity)) if wanted.identity else None
         if wanted.take_over:
             self.warnings.append(f"no other cluster can back up to {wanted.location} once it is taken over")
@@ -164,7 +164,7 @@ class RepositoryHandler(Handler[RepositoryEntry]):
 
     async def _inspect(self, entry: RepositoryEntry, key: Identity | bytes | None) -> RepositoryEntry:
         """Fills in the entry from its target. Without a key, checks that a repository can be created there."""
-        with blaming("location"):
+        with attribute_errors_to("location"):
             remote, bucket_name, prefix = parse_location(entry.location)
         if remote:
             if not can_contact(self, remote):
@@ -199,7 +199,7 @@ class RepositoryHandler(Handler[RepositoryEntry]):
         for work, entry in wanted.upkeep.items():
             if work not in works:
                 raise InvalidField("upkeep", f"cannot schedule {work[:32]!r}", hint=f"use one of: {', '.join(works)}")
-            with blaming("upkeep"):
+            with attribute_errors_to("upkeep"):
                 _ = Timetable(cron=entry.schedule, zone=entry.zone).next_after(self.context.clock.unix_ms())
         calls, off = [], UpkeepEntry(schedule="off")
         for work in works:
@@ -244,7 +244,7 @@ class BackupPolicyHandler(Handler[BackupPolicyEntry]):
             )
         )
         for field_name, cron in (("zone", "daily"), ("schedule", wanted.schedule or "daily")):
-            with blaming(field_name):
+            with attribute_errors_to(field_name):
                 _ = Timetable(cron=cron, zone=wanted.zone).next_after(self.context.clock.unix_ms())
         return [Call("Backups/SetBackupPolicy", {"name": name, "settings": dict(wanted)})]
 
@@ -258,7 +258,7 @@ def _find_remote(location: str) -> str:
 
 def _check_recipients(entry: RepositoryEntry) -> None:
     for field_name in ("recipients", "escrows"):
-        with blaming(field_name):
+        with attribute_errors_to(field_name):
             for recipient in getattr(entry, field_name) or ():
                 _ = wrap(recipient, b"")
     if set(entry.recipients or ()) & set(entry.escrows or ()):

@@ -7,7 +7,7 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from dwd.api.console.formats import optional
+from dwd.api.console.formats import get_optional_field
 from dwd.api.console.graph import Graph, Line
 from dwd.api.console.page import Page, Part, Section, Transfer, TransferRoute, Values, View
 from dwd.api.console.pages.downloads import attachment
@@ -45,7 +45,8 @@ async def _load_drills(view: View) -> Values:
 def drill_graph(runs: Mapping[str, Sequence[Any]], figure: str) -> Graph:
     """Draws one figure of every run, with a line for each scenario."""
     seen = {
-        name: {run.began_unix_ms // 1_000: optional(run, figure) for run in history} for name, history in runs.items()
+        name: {run.began_unix_ms // 1_000: get_optional_field(run, figure) for run in history}
+        for name, history in runs.items()
     }
     times = sorted({second for values in seen.values() for second in values})
     if times:  # a margin keeps the first and the last run off the edges, and gives a lone one a scale

@@ -26,7 +26,7 @@ def saved_kind(path: str) -> Saved | None:
     return next((rule for name, rule in collect_saved_records().items() if path.startswith(f"{name}/")), None)
 
 
-def to_do(name: str) -> str:
+def describe_manual_step(name: str) -> str:
     """Returns what operators have to do because a table or a kind of record was left out."""
     rule = collect_record_rules().get(name) or collect_table_rules().get(name)
     return rule.to_do if isinstance(rule, LeftOut) else f"{name} is not restored"

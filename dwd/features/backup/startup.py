@@ -68,7 +68,7 @@ class LazyRestores:
 
 async def _keep_key(dr: DrContext, row: BucketRow, deadline: float) -> None:
     if dr.meta.view.has_records("backup.track"):
-        await (await lazy.load("dwd.features.backup.capture.deleted_buckets:keep_key"))(dr, row, deadline)
+        await (await lazy.load("dwd.features.backup.capture.deleted_buckets:retain_bucket_key"))(dr, row, deadline)
 
 
 async def lacks_directory(dr: DrContext, kind: str, arguments: Mapping[str, str]) -> bool:

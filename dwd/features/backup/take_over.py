@@ -16,7 +16,7 @@ from dwd.base.json_form import from_json, to_json
 from dwd.features.backup import schedules
 from dwd.features.backup.capture.policy_cursors import RUN_KIND
 from dwd.features.backup.catalogue.entries import POLICY_KIND, REPO_KIND, Policy, Repo, policies, repos
-from dwd.features.backup.catalogue.lookup import lost_ends, open_named, require_repo, target_at
+from dwd.features.backup.catalogue.lookup import find_truncation_warnings, open_named, require_repo, target_at
 from dwd.features.backup.core.saved_control import SavedRecord
 from dwd.features.backup.maintenance.registry import record_archive_ends, remove_repo
 from dwd.features.backup.maintenance.status import PRUNE
@@ -31,7 +31,7 @@ from dwd.features.backup.restore.sources import Sources
 from dwd.meta.core.control.backup_rules import Resumed
 from dwd.meta.core.control.jobs import RESULT_CHARACTERS_MAX
 from dwd.meta.jobs.kinds import JobPlan, LeaseLost, RunningJob
-from dwd.meta.records import numbered
+from dwd.meta.records import zero_padded_name
 
 KIND = "backup.take_over"
 STEPS = CONNECT, CLAIM, RESUME = ("connect to other servers", "take the repository over", "resume backups")
@@ -49,7 +49,7 @@ class TakeOverKind:
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         dr, repo = self._dr, arguments.get("repo", "")
-        held = records.paused_summary(record.path for record in await records.paused(dr)) or "nothing"
+        held = records.paused_summary(record.path for record in await records.list_paused_records(dr)) or "nothing"
         if arguments == {"discard": "true"}:
             return JobPlan(steps=(DISCARD,), lines=(f"permanently delete what restores left paused: {held}",))
         if arguments.keys() != {"repo"}:
@@ -72,7 +72,9 @@ class TakeOverKind:
             f"restore remotes, lifecycle rules, notifications and access logs as of {time_of(restored.recovered)}",
             f"run each backup policy, and resume what is paused: {held}",
         )
-        return JobPlan(steps=STEPS, lines=lines, warnings=(*warnings, *await lost_ends(dr, repo, reader)))
+        return JobPlan(
+            steps=STEPS, lines=lines, warnings=(*warnings, *await find_truncation_warnings(dr, repo, reader))
+        )
 
     async def run(self, job: RunningJob) -> None:
         if job.step_name == CONNECT:
@@ -82,11 +84,11 @@ class TakeOverKind:
         elif job.step_name == RESUME:
             await self._resume(job)
         else:
-            for record in await records.paused(self._dr):
+            for record in await records.list_paused_records(self._dr):
                 await records.discard(job, record)
 
     async def verify(self, job: RunningJob) -> None:
-        if held := records.paused_summary(record.path for record in await records.paused(self._dr)):
+        if held := records.paused_summary(record.path for record in await records.list_paused_records(self._dr)):
             raise Conflict(
                 "restore.still_paused",
                 f"another restore left these items paused: {held}",
@@ -108,10 +110,10 @@ class TakeOverKind:
     async def _connect(self, job: RunningJob) -> None:
         repo = job.arguments["repo"]
         source = await self._sources.open(await self._find_restoration(repo), {"repo": repo, "connect": "true"})
-        for command in Settings(source).connections(await source.control()):
+        for command in Settings(source).plan_connections(await source.control()):
             with suppress(AlreadyExists):
                 await job.control(command)
-        for record in await records.paused(self._dr, Resumed.ON_CONNECT):
+        for record in await records.list_paused_records(self._dr, Resumed.ON_CONNECT):
             await records.resume(self._dr, job, record)
 
     async def _claim(self, job: RunningJob) -> None:
@@ -120,7 +122,7 @@ class TakeOverKind:
         if (attached := await repos(dr).find(name)) is None:
             return
         secret = repos(dr).secret(attached)
-        for record in await records.paused(dr, Resumed.ON_TAKE_OVER):
+        for record in await records.list_paused_records(dr, Resumed.ON_TAKE_OVER):
             if record.path.startswith(_REPOS) and record.secret == secret:
                 saved = from_json(Repo, record.body)
                 if not saved.read_only:
@@ -149,7 +151,7 @@ class TakeOverKind:
     async def _resume(self, job: RunningJob) -> None:
         """Resumes paused records and starts backups. Operator tasks are saved in the cursor before each resume."""
         tasks: list[str] = json.loads(job.cursor or b"[]")
-        held = await records.paused(self._dr, Resumed.ON_TAKE_OVER)
+        held = await records.list_paused_records(self._dr, Resumed.ON_TAKE_OVER)
         for record in sorted(held, key=lambda paused: not paused.path.startswith(_REPOS)):
             resumed, task = await self._prepare_record(record)
             if task and task not in tasks:
@@ -170,7 +172,7 @@ class TakeOverKind:
             *ends,
         )
         restored = replace(restored, taken_over="; ".join(lines)[:RESULT_CHARACTERS_MAX])
-        await restorations(self._dr).put(numbered(restored.job), restored, fence=job.fence)
+        await restorations(self._dr).put(zero_padded_name(restored.job), restored, fence=job.fence)
 
     async def _record_archive_ends(self, tasks: list[str]) -> list[str]:
         """Records where the old archives end, and returns that in words. Adds a task for a failure or a loss."""
@@ -178,7 +180,7 @@ class TakeOverKind:
         for name in [record.name async for record in repos(dr).each() if not record.value.read_only]:
             try:
                 repository = await open_named(dr, name)
-                tasks[:0] = await lost_ends(dr, name, Reader(repository))
+                tasks[:0] = await find_truncation_warnings(dr, name, Reader(repository))
                 ends = await record_archive_ends(dr, name, repository)
             except DwError as error:
                 tasks.append(

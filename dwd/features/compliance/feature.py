@@ -100,7 +100,7 @@ FEATURE = Feature(
         WorkerSpec("compliance.sessions", _WORKERS, is_in_use),
         WorkerSpec("compliance.settings", _WORKERS, watches_settings),
         WorkerSpec("compliance.checks", _WORKERS, is_in_use, calls_listeners=True),
-        WorkerSpec("compliance.ends", "dwd.features.compliance.startup:ended_protections"),
+        WorkerSpec("compliance.ends", "dwd.features.compliance.startup:build_protection_workers"),
         WorkerSpec("compliance.reviews", "dwd.features.compliance.reports.wiring:workers", has_records("review.head")),
     ),
     settings=(*ENABLED.values(), ALLOWED_NUMBERS, DETECT_PERCENT, INCIDENT_SILENCE, LOGOFF, REVIEW_INTERVAL),

@@ -42,10 +42,10 @@ async def start(context: FeatureContext) -> None:
         middleware.checks.append(partial(refuse_signature_v2, view))
     middleware.checks.append(partial(_enforce, context))
     middleware.checks.append(
-        lambda request: ages.check(request) if CheckId.KEY_AGE in switches_of(view).guard(request.bucket) else None
+        lambda request: ages.check(request) if CheckId.KEY_AGE in switches_of(view).checks_for(request.bucket) else None
     )
     context.get(JobRunner).missing_right = partial(_find_missing_grant, context)
-    context.get(StateChecker).on_wrong.append(settings_repairs(context).found_wrong)
+    context.get(StateChecker).on_wrong.append(settings_repairs(context).record_corruption)
     export_gauges(context)
     if view.topology_or_none() is not None and is_in_use(context):
         await context.build(COMPLIANCE)
@@ -61,7 +61,7 @@ async def workers(context: FeatureContext) -> tuple[Worker, ...]:
     return compliance.sessions, compliance.watch, compliance.worker
 
 
-def ended_protections(context: FeatureContext) -> tuple[Worker, ...]:
+def build_protection_workers(context: FeatureContext) -> tuple[Worker, ...]:
     return (EndedProtections(meta=context.meta, clock=context.clock, audit=context.get(AuditContext).recorder),)
 
 
@@ -107,7 +107,7 @@ def _count_violations(context: FeatureContext) -> Reading:
 def _count_unreviewed(context: FeatureContext) -> Reading:
     if not _knows_counts(context):
         return []
-    uses = compliance.access.emergencies.known() if (compliance := _get_if_loaded(context)) else {}
+    uses = compliance.access.emergencies.read_cached() if (compliance := _get_if_loaded(context)) else {}
     return sum(use.review is None for use in uses.values())
 
 

@@ -33,25 +33,25 @@ ROOM_FACTOR = 16
 PROFILE = "rs-4-2"
 
 
-def time_of(measure: Measure, target: str, samples: Sequence[float]) -> Figure:
+def latency_figure(measure: Measure, target: str, samples: Sequence[float]) -> Figure:
     return Figure(measure=measure, target=target, value=median(samples), worst=max(samples))
 
 
-def rate_of(measure: Measure, target: str, samples: Sequence[float], sample_bytes: int) -> Figure:
+def throughput_figure(measure: Measure, target: str, samples: Sequence[float], sample_bytes: int) -> Figure:
     return Figure(measure=measure, target=target, value=len(samples) * sample_bytes / max(sum(samples), 1e-9))
 
 
-def sync(directory: Path, clock: Clock, *, samples: int = SAMPLES_MAX) -> Figure:
+def measure_sync(directory: Path, clock: Clock, *, samples: int = SAMPLES_MAX) -> Figure:
     """Times small durable writes. Like the log's writes, they go to preallocated space. Raises OSError."""
     page = os.urandom(PAGE_BYTES)
     with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
         _write(file.fileno(), page, 0)
-        return time_of(
+        return latency_figure(
             normal.SYNC, str(directory), _time_calls(lambda _: _write(file.fileno(), page, 0), clock, samples)
         )
 
 
-def disk(directory: Path, clock: Clock) -> list[Figure]:
+def measure_disk(directory: Path, clock: Clock) -> list[Figure]:
     """Measures syncs, then writes blocks durably and reads them back past the cache. Raises OSError, NoSpace."""
     space = os.statvfs(directory)
     if (free := space.f_bavail * space.f_frsize) < ROOM_FACTOR * FILE_BYTES_MAX:
@@ -59,7 +59,7 @@ def disk(directory: Path, clock: Clock) -> list[Figure]:
             "diagnosis.no_room",
             f"not enough free space for a benchmark: the remaining {format_bytes(free)} is needed for client data",
         )
-    synced, piece = sync(directory, clock), os.urandom(PIECE_BYTES)
+    synced, piece = measure_sync(directory, clock), os.urandom(PIECE_BYTES)
     with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
         descriptor = file.fileno()
         writes = _time_calls(lambda n: _write(descriptor, piece, n * PIECE_BYTES), clock, FILE_BYTES_MAX // PIECE_BYTES)
@@ -68,12 +68,12 @@ def disk(directory: Path, clock: Clock) -> list[Figure]:
     target = str(directory)
     return [
         synced,
-        rate_of(normal.WRITE, target, writes, PIECE_BYTES),
-        rate_of(normal.READ, target, reads, PIECE_BYTES),
+        throughput_figure(normal.WRITE, target, writes, PIECE_BYTES),
+        throughput_figure(normal.READ, target, reads, PIECE_BYTES),
     ]
 
 
-def codec(clock: Clock) -> list[Figure]:
+def measure_codec(clock: Clock) -> list[Figure]:
     """Measures how fast blocks are coded, rebuilt after the worst loss they survive, and checksummed."""
     profile, block = parse_profile(PROFILE), os.urandom(BLOCK_BYTES)
     surviving = dict(list(enumerate(encode(profile, block)))[profile.parity :])
@@ -84,7 +84,7 @@ def codec(clock: Clock) -> list[Figure]:
     ]
     # The median leaves out the samples in which this thread waited for the interpreter.
     return [
-        rate_of(measure, target, [median(_time_calls(work, clock, SAMPLES_MAX))], BLOCK_BYTES)
+        throughput_figure(measure, target, [median(_time_calls(work, clock, SAMPLES_MAX))], BLOCK_BYTES)
         for measure, target, work in trials
     ]
 

@@ -23,10 +23,10 @@ from dwd.features.context import FeatureContext, per_node
 from dwd.features.diagnosis import benchmarks, system
 from dwd.features.diagnosis.core.machine import Disk, Machine
 from dwd.net.pki.peers import load_certificate
-from dwd.net.pki.renewal import life_of
+from dwd.net.pki.renewal import get_validity_period
 from dwd.runtime import libc, portable
 from dwd.runtime.config.installation import Installation
-from dwd.runtime.system_errors import Meaning, meaning, shortage, translated
+from dwd.runtime.system_errors import Meaning, build_shortage_error, classify_errno, translate_os_error
 
 LOOK_SECONDS = 3.0
 SYNC_SAMPLES = 5
@@ -55,7 +55,7 @@ class Probes:
             raise DeadlineExceeded("diagnosis.no_answer", f"no response within {format_duration(seconds)}")
         outcome = running.result()
         if isinstance(outcome, OSError):
-            raise translated(outcome, "probing") from outcome
+            raise translate_os_error(outcome, "probing") from outcome
         if isinstance(outcome, Exception):
             raise outcome
         return cast("T", outcome)
@@ -74,7 +74,7 @@ class Probes:
         try:
             threading.Thread(target=probe, name="dwd-probe", daemon=True).start()
         except RuntimeError as error:
-            raise shortage(errno.EAGAIN, "starting a probe") from error
+            raise build_shortage_error(errno.EAGAIN, "starting a probe") from error
         self._running[name] = loop.create_future()
         return self._running[name]
 
@@ -90,7 +90,7 @@ class Examiner:
         """Runs all probes concurrently, for at most LOOK_SECONDS. Disk errors go into the result. Raises DwError."""
         installation = self.installation
         process, fallbacks, listeners, disks = await asyncio.gather(
-            self.probes.run("process", system.process, seconds=LOOK_SECONDS),
+            self.probes.run("process", system.describe_process, seconds=LOOK_SECONDS),
             self._probe_fallbacks(),
             asyncio.gather(*map(self._probe_listener, installation.listeners)),
             asyncio.gather(*(self._probe_disk(path, clock) for path in (installation.data, *installation.devices))),
@@ -126,7 +126,7 @@ class Examiner:
             return listener
         path = Path(listener.certificate)
         try:
-            life = life_of(
+            life = get_validity_period(
                 load_certificate(await self.probes.run(f"read {path}", lambda: read_keys(path), seconds=LOOK_SECONDS))
             )
         except DwError:  # the listener keeps the certificate that it has, and logs why
@@ -140,12 +140,12 @@ def examiner(context: FeatureContext) -> Examiner:
 
 
 def _inspect_disk(path: Path, clock: Clock) -> Disk:
-    disk = system.disk(path)
+    disk = system.describe_disk(path)
     try:
-        seconds = benchmarks.sync(path, clock, samples=SYNC_SAMPLES).value
+        seconds = benchmarks.measure_sync(path, clock, samples=SYNC_SAMPLES).value
         return replace(disk, sync_seconds=seconds, fallbacks=disk_fallbacks(path))
     except OSError as error:
-        if meaning(error.errno) is not Meaning.FULL:
+        if classify_errno(error.errno) is not Meaning.FULL:
             raise
         return replace(disk, free=0)
 

@@ -16,19 +16,19 @@ from pathlib import Path
 from dwd.base.units import KIB
 from dwd.features.diagnosis.core.machine import Disk, Process
 from dwd.runtime.mounts import find_mount
-from dwd.runtime.resources import ROOT, cores, kernel_text, memory_bytes
-from dwd.runtime.system_errors import count_open
+from dwd.runtime.resources import ROOT, cores, memory_bytes, read_kernel_file
+from dwd.runtime.system_errors import count_open_descriptors
 
 
-def process(root: Path = ROOT) -> Process:
+def describe_process(root: Path = ROOT) -> Process:
     """Describes this process. `root` is where /proc and /sys are found."""
     limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
     try:
-        used = count_open()
+        used = count_open_descriptors()
     except OSError:
         used = limit
     children = _list_children(root)
-    statuses = [kernel_text(folder / "status") for folder in (root / "proc/self", *children)]
+    statuses = [read_kernel_file(folder / "status") for folder in (root / "proc/self", *children)]
     return Process(
         descriptors_limit=limit,
         descriptors_open=max([used, *map(_count_descriptors, children)]),
@@ -36,14 +36,14 @@ def process(root: Path = ROOT) -> Process:
         resident=sum(_parse_kibibytes(status, "VmRSS") for status in statuses) * KIB,
         swapped=sum(_parse_kibibytes(status, "VmSwap") for status in statuses) * KIB,
         cores=cores(root),
-        boot=kernel_text(root / "proc/sys/kernel/random/boot_id"),
+        boot=read_kernel_file(root / "proc/sys/kernel/random/boot_id"),
         system=f"{platform.system()} {platform.release()} {platform.machine()}, Python {platform.python_version()}",
     )
 
 
 def _list_children(root: Path) -> list[Path]:
     """Returns the folder of each worker and device process, which share the daemon's limits."""
-    numbers = kernel_text(root / f"proc/self/task/{os.getpid()}/children").split()
+    numbers = read_kernel_file(root / f"proc/self/task/{os.getpid()}/children").split()
     return [root / "proc" / number for number in numbers]
 
 
@@ -54,19 +54,19 @@ def _count_descriptors(process: Path) -> int:
         return 0
 
 
-def disk(path: Path, root: Path = ROOT) -> Disk:
+def describe_disk(path: Path, root: Path = ROOT) -> Disk:
     """Describes the disk that holds `path`. Raises OSError if the directory is inaccessible."""
     device, space = path.stat().st_dev, os.statvfs(path)
     number = f"{os.major(device)}:{os.minor(device)}"
     block = (root / "sys/dev/block" / number).resolve()
     if (block / "partition").exists():
         block = block.parent
-    chosen = re.search(r"\[(.+)]", kernel_text(block / "queue/scheduler"))
+    chosen = re.search(r"\[(.+)]", read_kernel_file(block / "queue/scheduler"))
     return Disk(
         path=str(path),
         name=block.name,
         file_system=_find_file_system(path.resolve(), root),
-        rotational={"0": False, "1": True}.get(kernel_text(block / "queue/rotational")),
+        rotational={"0": False, "1": True}.get(read_kernel_file(block / "queue/rotational")),
         scheduler=chosen[1] if chosen else "",
         free=space.f_bavail * space.f_frsize,
         total=(space.f_blocks - space.f_bfree + space.f_bavail) * space.f_frsize,
@@ -74,7 +74,7 @@ def disk(path: Path, root: Path = ROOT) -> Disk:
 
 
 def _find_file_system(path: Path, root: Path) -> str:
-    mount = find_mount(path, kernel_text(root / "proc/self/mountinfo"))
+    mount = find_mount(path, read_kernel_file(root / "proc/self/mountinfo"))
     return "" if mount is None else mount.file_system
 
 

@@ -10,7 +10,7 @@ import grpc
 from dwd.api.admin.users import first_admin
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import job_name, parse_job_name
-from dwd.base.job_arguments import with_plain_values
+from dwd.base.job_arguments import normalize_values
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.core.timetable import Timetable
 from dwd.features.backup.schedules import schedules, set_schedule
@@ -20,9 +20,9 @@ from dwd.features.drills.canaries import Canaries, Notes
 from dwd.features.drills.cleanup import live_drills, stop
 from dwd.features.drills.core.report import Report
 from dwd.features.drills.core.spec import KIND, SCENARIO_INFO, parse_spec, scenario_info
-from dwd.features.drills.escrow import lend
+from dwd.features.drills.escrow import send_identity
 from dwd.features.drills.injections import injections
-from dwd.features.drills.reports.sheet import signed
+from dwd.features.drills.reports.sheet import render_signed_report
 from dwd.features.drills.watch import SCHEDULES
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import drills_pb2 as pb
@@ -43,7 +43,7 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
                 await self._describe_scenario(name, whole=bool(scenario))
                 for name in ([scenario] if scenario else SCENARIO_INFO)
             ],
-            canaries=self._describe_canaries(await Canaries(dr).notes()),
+            canaries=self._describe_canaries(await Canaries(dr).latest_page()),
             running=[job_name(row.job) for row in await live_drills(dr)],
             injected=[record.value.what async for record in injections(dr).each()],
             signer=await Archive(dr).public_key(),
@@ -51,14 +51,14 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
 
     async def GetDrillReport(self, request: pb.GetDrillReportRequest, context: Context) -> pb.DrillReportFile:
         archive = Archive(self._dr)
-        report, key = await archive.named(request.drill), await archive.signer()
+        report, key = await archive.get_report(request.drill), await archive.signer()
         async with self._rendering:
-            content = await asyncio.to_thread(signed, report, request.format or "json", key)
+            content = await asyncio.to_thread(render_signed_report, report, request.format or "json", key)
         return pb.DrillReportFile(job=report.job, content=content)
 
     async def ScheduleDrill(self, request: pb.ScheduleDrillRequest, context: Context) -> pb.DrillScenario:
         dr, arguments = self._dr, {**request.arguments, "scenario": request.scenario}
-        arguments = with_plain_values(KIND, arguments, self._context.clock.unix_ms())
+        arguments = normalize_values(KIND, arguments, self._context.clock.unix_ms())
         name = f"{SCHEDULES}{parse_spec(arguments).scenario}"
         if not request.cron:
             await schedules(dr).remove(name)
@@ -85,7 +85,7 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
     async def LendDrillIdentity(
         self, request: pb.LendDrillIdentityRequest, context: Context
     ) -> pb.LendDrillIdentityReply:
-        await lend(self._dr, parse_job_name(request.job), request.identity, deadline=self._context.deadline())
+        await send_identity(self._dr, parse_job_name(request.job), request.identity, deadline=self._context.deadline())
         return pb.LendDrillIdentityReply()
 
     async def _describe_scenario(self, name: str, *, whole: bool) -> pb.DrillScenario:

@@ -14,7 +14,7 @@ from dwd.features.drills.core.report import Point, Report, Result
 from dwd.features.drills.core.spec import SCENARIO_INFO
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.jobs.kinds import RunningJob
-from dwd.meta.records import numbered
+from dwd.meta.records import zero_padded_name
 
 REPORTS_KEPT = 200
 """The number of reports kept for each scenario."""
@@ -40,10 +40,10 @@ class Archive:
         record = await self._drafts.find(_RECORD_NAME)
         return record.value if record and record.value.job == job_name(job) else None
 
-    async def keep_draft(self, job: RunningJob, report: Report) -> None:
+    async def save_draft(self, job: RunningJob, report: Report) -> None:
         await self._drafts.put(_RECORD_NAME, report, fence=job.fence)
 
-    async def file(self, job: RunningJob, report: Report) -> None:
+    async def save_report(self, job: RunningJob, report: Report) -> None:
         """Stores a report with the trend of comparable drills, and drops the oldest reports."""
         await self.signer()
         earlier = [record async for record in self._reports.each(f"{report.scenario}/")]
@@ -51,24 +51,24 @@ class Archive:
         comparable = [
             record.value for record in earlier if (record.value.live, record.value.repo) == (report.live, report.repo)
         ]
-        report = replace(report, trend=tuple(run.point() for run in (*comparable, report)[-TREND_MAX:]))
+        report = replace(report, trend=tuple(run.trend_point() for run in (*comparable, report)[-TREND_MAX:]))
         if report.result is not Result.STOPPED:
-            await self._verdicts.put(report.scenario, report.point(), fence=job.fence)
-        await self._reports.put(f"{report.scenario}/{numbered(job.id)}", report, fence=job.fence)
+            await self._verdicts.put(report.scenario, report.trend_point(), fence=job.fence)
+        await self._reports.put(f"{report.scenario}/{zero_padded_name(job.id)}", report, fence=job.fence)
 
     def verdicts(self) -> dict[str, Point]:
         """Returns each scenario's last drill that was not stopped, from the local control group replica."""
-        return {record.name: record.value for record in self._verdicts.known(self._view)}
+        return {record.name: record.value for record in self._verdicts.read_local(self._view)}
 
     async def find(self, scenario: str, job: JobId) -> Report | None:
-        record = await self._reports.find(f"{scenario}/{numbered(job)}")
+        record = await self._reports.find(f"{scenario}/{zero_padded_name(job)}")
         return record.value if record else None
 
     async def history(self, scenario: str) -> list[Report]:
         """Returns the reports of a scenario, oldest first."""
         return [record.value async for record in self._reports.each(f"{scenario}/")]
 
-    async def named(self, name: str) -> Report:
+    async def get_report(self, name: str) -> Report:
         """Returns a job's report, or a scenario's newest. Raises NotFound, InvalidArgument."""
         if name in SCENARIO_INFO:
             reports = await self.history(name)

@@ -16,8 +16,8 @@ from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.features.backup.context import DrContext
-from dwd.features.drills.core.ring import SLOTS, content
-from dwd.meta.records import numbered
+from dwd.features.drills.core.ring import SLOTS, canary_body
+from dwd.meta.records import zero_padded_name
 from dwd.objects.bodies import GivenBody
 from dwd.objects.context import fresh_bucket
 from dwd.objects.service import ObjectService
@@ -76,7 +76,7 @@ class Canaries:
     def key(self, slot: int) -> str:
         return f"{self._dr.cluster}/{slot:02}"
 
-    async def notes(self) -> Notes:
+    async def latest_page(self) -> Notes:
         """Returns the newest page of acknowledgment times."""
         record = await self._head.find(self._dr.cluster)
         return record.value if record else Notes()
@@ -103,7 +103,7 @@ class Canaries:
     async def work(self) -> Progress:
         meta = self._dr.meta
         if meta.leads(CONTROL_GROUP) and meta.view.has_records(_KIND):
-            notes = await self.notes()
+            notes = await self.latest_page()
             if 0 < notes.every_seconds * 1000 <= self._dr.clock.unix_ms() - notes.last_unix_ms:
                 await self.write(notes)
         return Progress.IDLE
@@ -112,8 +112,8 @@ class Canaries:
         """Writes the next canary and records its time. A write with an unknown outcome is repeated later."""
         dr, number = self._dr, notes.count
         if len(notes.acknowledged) == PAGE:
-            await self._pages.put(numbered(notes.first // PAGE % PAGES_KEPT), notes)
-        modified_unix_ms = await self.put(self.key(number % SLOTS), content(number))
+            await self._pages.put(zero_padded_name(notes.first // PAGE % PAGES_KEPT), notes)
+        modified_unix_ms = await self.put(self.key(number % SLOTS), canary_body(number))
         acknowledged_ms = max(dr.clock.unix_ms(), modified_unix_ms, notes.last_unix_ms)
 
         def append_time(current: Notes | None) -> Notes:
@@ -134,19 +134,19 @@ class Canaries:
 
     async def newest_before(self, unix_ms: int) -> tuple[int, int] | None:
         """Returns the number and time of the last canary acknowledged before `unix_ms`, if it is still on record."""
-        page: Notes | None = await self.notes()
+        page: Notes | None = await self.latest_page()
         while page is not None:
             if index := bisect_left(page.acknowledged, unix_ms):
                 return page.first + index - 1, page.acknowledged[index - 1]
             page = await self._find_page(page.first - 1)
         return None
 
-    async def acknowledged(self, number: int) -> int | None:
+    async def acknowledged_at(self, number: int) -> int | None:
         """Returns when a canary was acknowledged, in Unix ms, or None if that is not on record."""
-        head = await self.notes()
+        head = await self.latest_page()
         page = head if number >= head.first else await self._find_page(number)
         return page.acknowledged[number - page.first] if page and number < page.count else None
 
     async def _find_page(self, number: int) -> Notes | None:
-        record = await self._pages.find(numbered(number // PAGE % PAGES_KEPT))
+        record = await self._pages.find(zero_padded_name(number // PAGE % PAGES_KEPT))
         return record.value if record and record.value.first <= number < record.value.count else None

@@ -10,7 +10,7 @@ from dwd.base.ids import CONTROL_GROUP, JobId, job_name
 from dwd.features.backup.context import DrContext
 from dwd.features.drills.core.spec import KIND
 from dwd.features.drills.injections import INJECTION_KIND, injections, undo_abandoned
-from dwd.features.drills.scratch.directory import left_over
+from dwd.features.drills.scratch.directory import find_abandoned_directories
 from dwd.features.drills.scratch.reaper import clear
 from dwd.meta.core.control.job_rows import JobRow, JobWish
 from dwd.meta.core.control.jobs import JOBS_LIVE_MAX
@@ -63,7 +63,7 @@ class Janitor:
     async def work(self) -> Progress:
         dr = self._dr
         if not self._swept:
-            for root in left_over(dr.scratch):
+            for root in find_abandoned_directories(dr.scratch):
                 await asyncio.to_thread(clear, root)
             self._swept = True
         if dr.meta.leads(CONTROL_GROUP) and dr.meta.view.has_records(INJECTION_KIND):

@@ -53,7 +53,7 @@ class DrillRun:
         """Adds an event to the timeline, durably. `then` says what the job waits for next."""
         event = Event(unix_ms=self.dr.clock.unix_ms(), text=one_line(text))
         self.report = replace(self.report, timeline=(*self.report.timeline, event))
-        await Archive(self.dr).keep_draft(self.job, self.report)
+        await Archive(self.dr).save_draft(self.job, self.report)
         await self.job.report(blocker=then)
 
     def check(self, claim: str, holds: bool, evidence: str) -> None:
@@ -61,7 +61,7 @@ class DrillRun:
         check = Check(claim=claim, holds=holds, evidence=one_line(evidence))
         self.report = replace(self.report, proof=(*self.report.proof, check))
 
-    def declare(self) -> None:
+    def start_rto_clock(self) -> None:
         """Declares the disaster, which starts the clock."""
         self._declared = self.dr.clock.monotonic()
 
@@ -69,20 +69,20 @@ class DrillRun:
         """Returns the seconds since the disaster."""
         return round(self.dr.clock.monotonic() - self._declared, 3)
 
-    def recovered(self, basis: str) -> None:
+    def record_rto(self, basis: str) -> None:
         """Records the elapsed time as the RTO, unless a failed check leaves the recovery unverified."""
         if all(check.holds for check in self.report.proof):
             self.report = replace(self.report, rto=replace(self.report.rto, seconds=self.elapsed(), basis=basis))
 
-    def stalled(self, seconds: float, basis: str) -> None:
+    def record_client_rto(self, seconds: float, basis: str) -> None:
         """Records the RTO that a client observed. It has the same objective as the overall RTO."""
         self.report = replace(self.report, client_rto=replace(self.report.rto, seconds=seconds, basis=basis))
 
-    def lost(self, span_ms: int, basis: str) -> None:
+    def record_rpo(self, span_ms: int, basis: str) -> None:
         """Records the RPO."""
         self.report = replace(self.report, rpo=replace(self.report.rpo, seconds=max(0, span_ms) / 1000, basis=basis))
 
-    async def until(self, what: str, look: Callable[[], Awaitable[A]], good: Callable[[A], object] = bool) -> A:
+    async def poll_until(self, what: str, look: Callable[[], Awaitable[A]], good: Callable[[A], object] = bool) -> A:
         """Polls `look` until `good` accepts its result, retrying on DwError. Raises DwError after PATIENCE_SECONDS."""
         await self.job.report(blocker=what)
         deadline, last = self.dr.deadline(PATIENCE_SECONDS), ""

@@ -30,7 +30,7 @@ class Envelope:
     sealed: bytes = b""
 
 
-async def borrow(drill: DrillRun) -> bytes:
+async def receive_identity(drill: DrillRun) -> bytes:
     """Waits for the identity, and returns it."""
     envelopes, key, job = drill.dr.records(_KIND, Envelope), X25519PrivateKey.generate(), drill.job
     await envelopes.put(_RECORD_NAME, Envelope(job=job.id, public=key.public_key().public_bytes_raw()), fence=job.fence)
@@ -38,18 +38,18 @@ async def borrow(drill: DrillRun) -> bytes:
     async def read_sealed() -> bytes:
         return record.value.sealed if (record := await envelopes.find(_RECORD_NAME)) else b""
 
-    sealed = await drill.until("the escrow identity: `dwctl drill run key-loss --identity FILE`", read_sealed)
+    sealed = await drill.poll_until("the escrow identity: `dwctl drill run key-loss --identity FILE`", read_sealed)
     await envelopes.remove(_RECORD_NAME, fence=job.fence)
     return _SUITE.decrypt(sealed, key)
 
 
-async def lend(dr: DrContext, job: JobId, identity: bytes, *, deadline: float) -> None:
+async def send_identity(dr: DrContext, job: JobId, identity: bytes, *, deadline: float) -> None:
     """Hands the identity over once the drill asks for it. Raises InvalidArgument, NotFound, Conflict."""
     if not 0 < len(identity) <= IDENTITY_BYTES_MAX:
         raise InvalidArgument("drill.identity", "invalid identity", hint="pass a file created by `dwctl backup keygen`")
     envelopes = dr.records(_KIND, Envelope)
     while (record := await envelopes.find(_RECORD_NAME)) is None or record.value.job != job:
-        if (await dr.jobs.get(job, deadline=dr.deadline())).over or dr.clock.monotonic() > deadline:
+        if (await dr.jobs.get(job, deadline=dr.deadline())).is_finished or dr.clock.monotonic() > deadline:
             name = job_name(job)
             raise Conflict(
                 "drill.not_asking", f"{name} is not waiting for an identity", hint=f"see `dwctl job show {name}`"

@@ -50,7 +50,7 @@ async def run_child(dr: DrContext, job: RunningJob, kind: str, arguments: Mappin
         kind=kind, arguments=arguments_of(arguments), plan=plan, plan_hash=digest, asked_by=_format_requester(job.id)
     )
     child = JobId((await job.control(command)).count)
-    while (row := dr.meta.view.job(child)) is None or not row.over:
+    while (row := dr.meta.view.job(child)) is None or not row.is_finished:
         await job.report(blocker=f"{kind} {job_name(child)}")
         await job.wait(POLL_SECONDS)
     if row.state is not JobState.DONE:
@@ -102,7 +102,7 @@ async def _ensure_failback(dr: DrContext, injection: Injection) -> bool:
     federation = dr.meta.view.federation()
     if federation is None:
         return True
-    region = federation.charter.named(injection.region)
+    region = federation.charter.region_by_name(injection.region)
     moves = [
         move for move in federation.charter.failovers if move.source == region.number and move.outcome is Outcome.DONE
     ]

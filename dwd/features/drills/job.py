@@ -24,7 +24,16 @@ from dwd.features.backup.context import DrContext
 from dwd.features.drills.archive import Archive
 from dwd.features.drills.canaries import Canaries
 from dwd.features.drills.cleanup import live_drills
-from dwd.features.drills.core.report import Figure, Report, Result, broken_off, judged, one_line, shown, with_undoing
+from dwd.features.drills.core.report import (
+    Figure,
+    Report,
+    Result,
+    format_recovery_time,
+    one_line,
+    with_early_end,
+    with_revert_result,
+    with_verdict,
+)
 from dwd.features.drills.core.spec import KIND, DrillSpec, parse_spec
 from dwd.features.drills.drill_run import DrillRun, Scenario
 from dwd.features.drills.injections import injections, undo
@@ -103,10 +112,10 @@ class DrillKind:
             steps=(f"rehearse {spec.scenario}",),
             lines=(
                 *outline.scope,
-                f"objectives: RTO {shown(spec.rto_seconds)}, RPO {shown(spec.rpo_seconds)}",
+                f"objectives: RTO {format_recovery_time(spec.rto_seconds)}, RPO {format_recovery_time(spec.rpo_seconds)}",
                 (
                     f"the drill stops {alarms}if the disk of the node that runs it fills up, or after "
-                    f"{shown(spec.timeout_seconds)}"
+                    f"{format_recovery_time(spec.timeout_seconds)}"
                 ),
             ),
             warnings=("forced: the health of this cluster is not monitored during the drill",) if forced else (),
@@ -119,15 +128,15 @@ class DrillKind:
                 await job.report(blocker=f"drill {job_name(older[0].job)}")
                 await job.wait(LOOK_SECONDS)
             if repo := from_json(_Details, job.plan.details).repo:
-                await repo_lock.enter(self._dr, repo, job)
+                await repo_lock.acquire_shared(self._dr, repo, job)
             drill = await self._load_run(job)
             await drill.note(f"the drill started on node {drill.report.runner}")
             report = await self._run_and_evaluate(drill)
-            await self._archive.keep_draft(job, replace(report, ended_unix_ms=self._dr.clock.unix_ms()))
+            await self._archive.save_draft(job, replace(report, ended_unix_ms=self._dr.clock.unix_ms()))
         await self._conclude(job, "the drill was paused, or the node that ran it was lost")
 
     async def verify(self, job: RunningJob) -> None:
-        report = await self._archive.named(job_name(job.id))
+        report = await self._archive.get_report(job_name(job.id))
         if report.result is not Result.PASSED:
             message = f"{report.scenario} {report.result}: {report.failures[0]}"
             raise DwError(f"drill.{report.result.name.lower()}", message, hint=f"see `dwctl drill report {report.job}`")
@@ -163,17 +172,19 @@ class DrillKind:
         except LeaseLost:
             raise
         except SafetyRefused as error:
-            return broken_off(drill.report, Result.STOPPED, error.message)
+            return with_early_end(drill.report, Result.STOPPED, error.message)
         except DwError as error:
-            return broken_off(drill.report, Result.FAILED, error.message)
+            return with_early_end(drill.report, Result.FAILED, error.message)
         except Exception as error:  # noqa: BLE001 - whatever goes wrong, there is a report and the undoing
             if limit.expired():
-                return broken_off(
-                    drill.report, Result.TIMED_OUT, f"the drill took longer than {shown(drill.spec.timeout_seconds)}"
+                return with_early_end(
+                    drill.report,
+                    Result.TIMED_OUT,
+                    f"the drill took longer than {format_recovery_time(drill.spec.timeout_seconds)}",
                 )
             _log.exception("drill failed with an unexpected error", job=drill.report.job)
-            return broken_off(drill.report, Result.FAILED, f"{type(error).__name__}: {error}")
-        return judged(drill.report)
+            return with_early_end(drill.report, Result.FAILED, f"{type(error).__name__}: {error}")
+        return with_verdict(drill.report)
 
     async def _run_monitored(self, drill: DrillRun) -> None:
         """Runs the scenario while monitoring health and disk space. The plan may be stale, so it is checked again."""
@@ -213,9 +224,9 @@ class DrillKind:
             await asyncio.sleep(LOOK_SECONDS if attempt else 0)
             try:
                 problems = [*await self._troubles(), *await burning(self._dr.meta, self._dr.clock)]
-                if latency is not None and (slow := await latency.slowed()):
+                if latency is not None and (slow := await latency.describe_slowdown()):
                     problems.append(slow)
-                if (await self._canaries.notes()).overdue(self._dr.clock.unix_ms()):
+                if (await self._canaries.latest_page()).overdue(self._dr.clock.unix_ms()):
                     problems.append("canary writes are failing")
             except DwError as error:
                 problems = [error.message]
@@ -229,16 +240,16 @@ class DrillKind:
         if await self._archive.find(report.scenario, job.id) is not None:
             return
         if not report.ended_unix_ms:
-            report = broken_off(report, Result.STOPPED, otherwise)
+            report = with_early_end(report, Result.STOPPED, otherwise)
         if report.live:
-            report = with_undoing(report, done=await self._revert_faults(job))
+            report = with_revert_result(report, done=await self._revert_faults(job))
         report = replace(report, ended_unix_ms=dr.clock.unix_ms())
         if report.scenario == "full-restore" and report.result in _OUTCOMES:
             await verify_results(dr, report.repo).put(Depth.RESTORE, _build_verify_result(job, report), fence=job.fence)
         if report.result is not Result.STOPPED:
             figures = {Indicator.DRILL_RTO: report.longer_rto(), Indicator.DRILL_RPO: report.rpo}
             await count_drill(dr.meta, dr.clock, job=report.job, scenario=report.scenario, figures=figures)
-        await self._archive.file(job, report)
+        await self._archive.save_report(job, report)
         _ENDED.add(scenario=report.scenario, result=report.result.name.lower())
         log = _log.info if report.result is Result.PASSED else _log.warning
         log("drill finished", job=report.job, scenario=report.scenario, result=report.result.value)
@@ -256,7 +267,7 @@ class DrillKind:
 
 async def _send_heartbeats(job: RunningJob, place: ScratchDirectory) -> None:
     while True:
-        place.beat()
+        place.send_heartbeat()
         await job.wait(BEAT_SECONDS)
 
 
@@ -271,7 +282,7 @@ def _build_verify_result(job: RunningJob, report: Report) -> VerifyResult:
         job=job.id,
         started_unix_ms=report.began_unix_ms,
         ended_unix_ms=report.ended_unix_ms,
-        summary=f"restored into a scratch cluster in {shown(report.rto.seconds)}"
+        summary=f"restored into a scratch cluster in {format_recovery_time(report.rto.seconds)}"
         if proven
         else "the restore was not verified",
         findings=() if proven else report.failures,

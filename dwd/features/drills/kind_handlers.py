@@ -8,9 +8,9 @@ from typing import Annotated, cast
 
 from pydantic import BeforeValidator, Field
 
-from dwd.api.admin.kinds.fields import Seconds, blaming
+from dwd.api.admin.kinds.fields import Seconds, attribute_errors_to
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Reference
-from dwd.base.job_arguments import with_plain_values
+from dwd.base.job_arguments import normalize_values
 from dwd.base.units import DAY_SECONDS
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.core.timetable import Timetable
@@ -64,9 +64,9 @@ class DrillHandler(Handler[DrillEntry]):
         if wanted.arguments.get("scenario", name) != name:
             raise InvalidField("arguments", "the name of a drill is its scenario", hint="omit `scenario`")
         now = self.context.clock.unix_ms()
-        with blaming("arguments"):
-            arguments = with_plain_values(KIND, wanted.arguments, now)
-        if arguments != with_plain_values(KIND, wanted.arguments, now + DAY_SECONDS * 1_000):
+        with attribute_errors_to("arguments"):
+            arguments = normalize_values(KIND, wanted.arguments, now)
+        if arguments != normalize_values(KIND, wanted.arguments, now + DAY_SECONDS * 1_000):
             raise InvalidField("arguments", "a relative time would differ on each apply", hint="use a date, or omit it")
         return wanted.model_copy(update={"arguments": _drop_implied(arguments)})
 
@@ -78,7 +78,7 @@ class DrillHandler(Handler[DrillEntry]):
         _ = parse_spec({**wanted.arguments, "scenario": name})
         if name == "key-loss":
             raise InvalidField("", "key-loss needs the escrow key, so it cannot be scheduled", hint="run it manually")
-        with blaming("schedule"):
+        with attribute_errors_to("schedule"):
             _ = Timetable(cron=wanted.schedule, zone=wanted.zone).next_after(self.context.clock.unix_ms())
         return [
             Call(
@@ -95,7 +95,7 @@ class CanaryHandler(Handler[CanaryEntry]):
     model, read_method = CanaryEntry, "Drills/ListDrills"
 
     async def read(self) -> dict[str, CanaryEntry]:
-        notes = await Canaries(dr_context(cast("FeatureContext", self.context))).notes()
+        notes = await Canaries(dr_context(cast("FeatureContext", self.context))).latest_page()
         return {_DEFAULT: CanaryEntry(every_seconds=notes.every_seconds)} if notes.every_seconds else {}
 
     async def plan_put(self, name: str, wanted: CanaryEntry, current: CanaryEntry | None) -> list[Call]:

@@ -59,7 +59,7 @@ class DrillWatch:
 
     def _measure_overdue(self, last: dict[str, Point]) -> Iterator[tuple[str, float]]:
         now = self._dr.clock.unix_ms()
-        for record in schedules(self._dr).known(self._dr.meta.view):
+        for record in schedules(self._dr).read_local(self._dr.meta.view):
             if record.name.startswith(SCHEDULES):
                 scenario = record.name.removeprefix(SCHEDULES)
                 since = max(record.value.set_unix_ms, last[scenario].began_unix_ms if scenario in last else 0)

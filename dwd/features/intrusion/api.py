@@ -68,9 +68,9 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
     async def ListSecurityEvents(
         self, request: pb.ListSecurityEventsRequest, context: Context
     ) -> pb.ListSecurityEventsReply:
-        records, more = await self._worker.findings.recorded(
+        records, more = await self._worker.findings.list_recent(
             since_ms=max(0, self._context.clock.unix_ms() - 1000 * (request.seconds or DAY_SECONDS)),
-            detector=detector_named(request.detector) if request.detector else None,
+            detector=parse_detector(request.detector) if request.detector else None,
             limit=min(request.limit or EVENTS_DEFAULT, EVENTS_MAX),
         )
         return pb.ListSecurityEventsReply(events=map(_encode_event, records), more=more)
@@ -109,10 +109,10 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
         return pb.TellFailingReply(failing=_encode_failures(await self._worker.failing(ask=False)))
 
     def _list_active_lockouts(self) -> list[Lockout]:
-        return Lockouts(self._worker.store.lockouts()).in_force(self._context.clock.unix_ms())
+        return Lockouts(self._worker.store.lockouts()).list_active(self._context.clock.unix_ms())
 
     def _list_allowances(self) -> list[Allowance]:
-        return [entry for entry in self._worker.store.allowances() if entry.holds(self._context.clock.unix_ms())]
+        return [entry for entry in self._worker.store.allowances() if entry.is_active(self._context.clock.unix_ms())]
 
     def _build_lockouts_reply(self, lockouts: Iterable[Lockout]) -> pb.LockoutsReply:
         messages = map(_encode_lockout, sorted(lockouts, key=lambda lockout: lockout.since_ms))
@@ -165,7 +165,7 @@ def _encode_allowance(allowance: Allowance) -> pb.Allowance:
 async def unlock(store: IntrusionStore, target: str, now_ms: int) -> list[Lockout]:
     """Ends and returns the lockouts that match `target`, and resets their repeat counts. Raises NotFound."""
     target = _normalize_target(target)
-    matching = [lockout for lockout in await store.newest_lockouts() if lockout.subject.is_named(target)]
+    matching = [lockout for lockout in await store.newest_lockouts() if lockout.subject.matches(target)]
     if not (ended := [lockout for lockout in matching if now_ms < lockout.until_ms]):
         hint = f"see `dwctl security lockouts`; {_TARGETS}"
         raise NotFound("security.no_lockout", f"{target} has no active lockout", hint=hint)
@@ -192,18 +192,18 @@ async def allow(
     if not 0 < len(comment) <= COMMENT_CHARACTERS_MAX or not comment.isprintable():
         hint = f"state the reason in one line of at most {COMMENT_CHARACTERS_MAX} characters"
         raise InvalidArgument("security.comment", "an allow-list entry requires a comment", hint=hint)
-    chosen = tuple(dict.fromkeys(map(detector_named, detectors)))
+    chosen = tuple(dict.fromkeys(map(parse_detector, detectors)))
     listed = [record for records in store.allow_lists async for record in records.each()]
-    if sum(record.value.holds(now_ms) for record in listed if record.name != target) >= ALLOWANCES_MAX:
+    if sum(record.value.is_active(now_ms) for record in listed if record.name != target) >= ALLOWANCES_MAX:
         hint = "remove an entry, or specify a network instead of individual addresses"
         raise Busy("security.allowances", f"the allow-list is limited to {ALLOWANCES_MAX} entries", hint=hint)
     allowance = Allowance(target=target, detectors=chosen, until_ms=until_ms, comment=comment, author=author)
     for record in listed:
-        records = store.list_for(record.value)
-        moves = record.name == target and records is not store.list_for(allowance)
-        if moves or (record.name != target and not record.value.holds(now_ms)):
+        records = store.allow_list_for(record.value)
+        moves = record.name == target and records is not store.allow_list_for(allowance)
+        if moves or (record.name != target and not record.value.is_active(now_ms)):
             _ = await records.remove(record.name, expected=record.revision)
-    _ = await store.list_for(allowance).put(target, allowance)
+    _ = await store.allow_list_for(allowance).put(target, allowance)
     return allowance
 
 
@@ -215,11 +215,11 @@ async def disallow(store: IntrusionStore, target: str) -> Allowance:
         hint = "see `dwctl security allow list`"
         raise NotFound("security.not_allowed", f"{target} is not on the allow-list", hint=hint)
     for entry in entries:
-        _ = await store.list_for(entry).remove(target)
+        _ = await store.allow_list_for(entry).remove(target)
     return entries[0]
 
 
-def detector_named(name: str) -> Detector:
+def parse_detector(name: str) -> Detector:
     """Parses a detector's name. Raises InvalidArgument."""
     return parse_choice(Detector, name, "detector", "security.detector")
 

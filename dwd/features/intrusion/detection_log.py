@@ -60,7 +60,7 @@ class DetectionLog:
         if finding.answer is not Action.NOTE:
             _log.warning("attack detected", detector=event.code, subject=event.target, seen=event.detail, answer=done)
 
-    async def recorded(self, *, since_ms: int, detector: Detector | None, limit: int) -> tuple[list[Record], bool]:
+    async def list_recent(self, *, since_ms: int, detector: Detector | None, limit: int) -> tuple[list[Record], bool]:
         """Returns the latest detections, oldest first, and whether there may be earlier ones."""
         query = Query(since_ms=since_ms, action=ACTION, kind=Kind.SYSTEM, newest_first=True)
         records: list[Record] = []

@@ -31,7 +31,7 @@ class LockoutFilter:
         self.suspects: frozenset[str] = frozenset()
         self.on_follow: Callable[[frozenset[str]], None] = lambda _: None
 
-    def follow(self, policy: Policy, lockouts: Iterable[Lockout], allowances: Sequence[Allowance]) -> None:
+    def update(self, policy: Policy, lockouts: Iterable[Lockout], allowances: Sequence[Allowance]) -> None:
         """Loads the current policy, lockouts and allow-list of the control group."""
         if policy.slow_rate != self._policy.slow_rate:
             self._rates = _rates(policy)
@@ -45,7 +45,7 @@ class LockoutFilter:
         return (self._next_end_ms - self._clock.unix_ms()) / 1000
 
     def has_lapsed(self) -> bool:
-        """Returns whether a lockout has expired since `follow`. It no longer applies, but its key stays a suspect."""
+        """Returns whether a lockout has expired since `update`. It no longer applies, but its key stays a suspect."""
         return self._next_end_ms <= self._clock.unix_ms()
 
     def admit(self, credential: str, address: str, *, proved: bool) -> None:
@@ -62,7 +62,7 @@ class LockoutFilter:
                 hint = "an operator can lift the limit with `dwctl security unlock`"
                 raise Busy(SLOWED, "the key is throttled", hint=hint, retry_after_seconds=1)
 
-    def mask(self, credential: str, address: str) -> Unauthenticated | None:
+    def mask_failure(self, credential: str, address: str) -> Unauthenticated | None:
         """Returns the error to send instead of the true reason for a failed sign-in, if any.
 
         Otherwise a blocked address would learn which keys exist, and a locked-out attacker which guess was right.

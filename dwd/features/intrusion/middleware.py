@@ -49,17 +49,17 @@ class IntrusionMiddleware:
         self.watching = False
         self.on_canary: Callable[[Request], None] = lambda _: None
 
-    def plug(self, middleware: Middleware) -> None:
+    def install(self, middleware: Middleware) -> None:
         lockouts = self._filter
-        middleware.screens.append(self.screen)
+        middleware.screens.append(self.check_before_auth)
         middleware.checks.append(self.check)
-        middleware.masks.append(lambda request: lockouts.mask(request.credential, request.address))
+        middleware.masks.append(lambda request: lockouts.mask_failure(request.credential, request.address))
         middleware.observers.insert(0, self.observe)  # it sees a request before the audit hook does
         middleware.sampling_secret = self._secret
         lockouts.on_follow = middleware.suspects.set
         middleware.suspects.set(lockouts.suspects)
 
-    def screen(self, request: Request) -> None:
+    def check_before_auth(self, request: Request) -> None:
         if request.credential in self._filter.suspects:
             self._filter.admit(request.credential, request.address, proved=False)
 
@@ -89,7 +89,7 @@ class IntrusionMiddleware:
                     self._overwrites.read(who, bucket, key)
             elif effect is _WRITE:
                 for key, sample in objects.items():
-                    scrambled += self._overwrites.written(who, bucket, key, sample)
+                    scrambled += self._overwrites.record_write(who, bucket, key, sample)
             else:
                 deleted, regranted = (
                     effect is _DELETE,
@@ -97,7 +97,9 @@ class IntrusionMiddleware:
                 )
         changes.notify()
         harmful = deleted or regranted or scrambled > 0
-        use = self.activity.use(who, who and request.credential, request.address, bucket, request.presigned, harmful)
+        use = self.activity.get_or_add_row(
+            who, who and request.credential, request.address, bucket, request.presigned, harmful
+        )
         if request.whole is None or request.whole.effect is Effect.QUERY:  # its parts stand for requests
             use.requests += request.count
         if harmful:
@@ -111,5 +113,5 @@ class IntrusionMiddleware:
         """Counts a failed sign-in. It trusts the API's error, because a key too new for this node is not a guess."""
         if request.code in GUESSES and (address := cidrs_of(request.address)[0]):
             exists = request.code != UNKNOWN_KEY and self._directory.credential(request.credential) is not None
-            self.activity.fail(address, request.credential, exists=exists)
+            self.activity.record_failure(address, request.credential, exists=exists)
             changes.notify()

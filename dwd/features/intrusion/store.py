@@ -57,10 +57,10 @@ class IntrusionStore:
         return [_decode_lockout(row.body) for row in answer.records]
 
     def allowances(self) -> list[Allowance]:
-        entries = (record.value for records in self.allow_lists for record in records.known(self._view))
+        entries = (record.value for records in self.allow_lists for record in records.read_local(self._view))
         return sorted(entries, key=lambda entry: entry.target)
 
-    def list_for(self, allowance: Allowance) -> Records[Allowance]:
+    def allow_list_for(self, allowance: Allowance) -> Records[Allowance]:
         """Returns the allow-list in which this entry is stored."""
         plain, with_sql = self.allow_lists
         return with_sql if Detector.SQL_INJECTION in allowance.detectors else plain

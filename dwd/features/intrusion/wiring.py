@@ -24,7 +24,7 @@ def intrusion_worker(context: FeatureContext) -> IntrusionWorker:
         clock=context.clock,
     )
     worker.follow()
-    worker.intrusion.plug(context.middleware)
+    worker.intrusion.install(context.middleware)
     context.workers.add(worker, pace=PACE_FULL)
     context.stack.callback(context.meta.view.watch(worker.follow, frozenset({Part.TOPOLOGY, Part.RECORDS})))
     return worker

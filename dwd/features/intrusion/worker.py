@@ -33,7 +33,7 @@ from dwd.meta.core.audit.commands import VERSION
 from dwd.net.middleware.request import Request
 from dwd.runtime import changes
 from dwd.runtime.observability.metrics import Audience, counter
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 from dwd.runtime.worker import Progress
 
 REPORTS_PER_SECOND = 20
@@ -81,8 +81,8 @@ class IntrusionWorker:
         """Reloads the policy and lockouts from this node's copy of the control group, if it has one."""
         with suppress(Unavailable):
             now_ms, self.policy = self._clock.unix_ms(), policy_of(self._meta.view.topology())
-            rehearsed = [lockout for trial in self._trials.values() for lockout in trial.lockouts.in_force(now_ms)]
-            self._filter.follow(self.policy, [*self.store.lockouts(), *rehearsed], self.store.allowances())
+            rehearsed = [lockout for trial in self._trials.values() for lockout in trial.lockouts.list_active(now_ms)]
+            self._filter.update(self.policy, [*self.store.lockouts(), *rehearsed], self.store.allowances())
             # Below that version some node has no monitor, and a lockout would not hold there.
             self.intrusion.watching = self.policy.watching and self._meta.version(CONTROL_GROUP) >= VERSION
 
@@ -118,7 +118,7 @@ class IntrusionWorker:
         if ask and not self._meta.leads(CONTROL_GROUP) and (leader := self.leader()):
             return await self._leaders.failing(leader)
         self._require_lead()
-        return self._analyzer.failing(self._clock.unix_ms(), FAILING_SHOWN) if self._analyzer else []
+        return self._analyzer.top_failing_addresses(self._clock.unix_ms(), FAILING_SHOWN) if self._analyzer else []
 
     @contextmanager
     def lockout_trial(self, canary: str) -> Iterator[None]:
@@ -132,7 +132,7 @@ class IntrusionWorker:
 
     def _record_trial_failure(self, request: Request) -> None:
         if request.code in GUESSES and (trial := self._trials.get(request.credential)) is not None:
-            trial.fail(cidrs_of(request.address)[0], self.policy, self._clock.unix_ms())
+            trial.record_failure(cidrs_of(request.address)[0], self.policy, self._clock.unix_ms())
             self.follow()
 
     def _is_due(self) -> bool:
@@ -166,7 +166,7 @@ class IntrusionWorker:
             lockouts=Lockouts(self.store.lockouts()),
             allowances=self.store.allowances(),
         )
-        await in_turns(analyzer.judge(round_, reports))
+        await run_in_steps(analyzer.analyze(round_, reports))
         detections = round_.findings
         try:
             await self.store.write(round_.lockouts.changes, round_.learnt)
@@ -176,7 +176,7 @@ class IntrusionWorker:
         finally:
             for finding in detections:
                 self.findings.count(finding)
-                if analyzer.is_news(finding, self._clock.monotonic()):
+                if analyzer.should_record(finding, self._clock.monotonic()):
                     self.findings.record(finding, round_.now_ms)
 
     def _require_lead(self) -> None:

@@ -38,10 +38,10 @@ def instruments() -> dict[str, metrics.Instrument]:
     return dict(sorted((_SHIPPED | {metric.name: metric for metric in metrics.instruments()}).items()))
 
 
-def declared(name: str) -> metrics.Instrument:
+def find_metric(name: str) -> metrics.Instrument:
     """Finds a metric by its name, with or without `dwd.` in front, or by its name in Prometheus. Raises NotFound."""
     for full_name in (name, PREFIX + name):
-        if match := metrics.named(full_name) or _SHIPPED.get(full_name):
+        if match := metrics.get_instrument(full_name) or _SHIPPED.get(full_name):
             return match
     by_name = instruments()
     if match := next((metric for metric in by_name.values() if prometheus_name(metric) == name), None):
@@ -56,7 +56,7 @@ def kind(instrument: metrics.Instrument) -> str:
     return type(instrument).__name__.lower()
 
 
-def reads(instrument: metrics.Instrument) -> tuple[Read, ...]:
+def supported_reads(instrument: metrics.Instrument) -> tuple[Read, ...]:
     """Returns the read functions that the metric supports, with the default first."""
     if isinstance(instrument, metrics.Histogram):
         return Read.QUANTILE, Read.MEAN, Read.RATE, Read.INCREASE
@@ -67,11 +67,11 @@ def reads(instrument: metrics.Instrument) -> tuple[Read, ...]:
 
 def require_answerable(query: Query, instrument: metrics.Instrument) -> None:
     """Raises InvalidArgument when the metric cannot be read in that way, or lacks a label that the query names."""
-    if query.read not in reads(instrument):
+    if query.read not in supported_reads(instrument):
         raise InvalidArgument(
             "metrics.query",
             f"{instrument.name} is a {kind(instrument)} and does not support {query.read}",
-            hint=f"use one of: {', '.join(reads(instrument))}",
+            hint=f"use one of: {', '.join(supported_reads(instrument))}",
         )
     labels = (*instrument.labels, NODE)
     for label in (*query.by, *(matcher.label for matcher in query.where)):

@@ -19,7 +19,7 @@ from collections.abc import Iterable, Mapping
 import zstandard
 
 from dwd.base.errors import Corrupt
-from dwd.features.metrics.columns import Chunk, Column, Sample, gaps
+from dwd.features.metrics.columns import Chunk, Column, Sample, empty_column
 from dwd.runtime.observability.query import Labels
 
 FORMAT = b"\x01"
@@ -30,10 +30,10 @@ _WIDTH = 8
 def pack_chunk(chunk: Chunk) -> bytes:
     series = [(labels, list(parts)) for labels, parts in chunk.series.items()]
     head = _dump_json([chunk.start, chunk.step, chunk.slots, series])
-    numbers = gaps(0)
+    numbers = empty_column(0)
     for parts in chunk.series.values():
         for column in parts.values():
-            numbers += column + gaps(chunk.slots - len(column))
+            numbers += column + empty_column(chunk.slots - len(column))
     raw = column_bytes(numbers)
     return _compress(b"".join([_LENGTH.pack(len(head)), head, *(raw[rank::_WIDTH] for rank in range(_WIDTH))]))
 

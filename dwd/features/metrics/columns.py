@@ -58,10 +58,10 @@ class Chunk:
             for part, value in values.items():
                 column = parts.get(part)
                 if column is None:
-                    column = parts[part] = gaps(0)
+                    column = parts[part] = empty_column(0)
                 if len(column) <= slot:
                     if len(column) < slot:
-                        column.extend(gaps(slot - len(column)))
+                        column.extend(empty_column(slot - len(column)))
                     column.append(value)
                 elif part == MEAN or math.isnan(column[slot]):
                     column[slot] = value
@@ -76,18 +76,18 @@ class Chunk:
                 self.series[labels][part].extend((value,) * times)
 
 
-def gaps(slots: int) -> Column:
+def empty_column(slots: int) -> Column:
     return array("d", (GAP,)) * slots
 
 
-def known(values: Sequence[float]) -> Sequence[float]:
+def without_gaps(values: Sequence[float]) -> Sequence[float]:
     """Returns the values that are not gaps."""
     return [value for value in values if not math.isnan(value)] if math.isnan(sum(values)) else values
 
 
 def last_value(parts: Parts, slot: int) -> float:
     """Returns a gauge's value in a slot, or a gap if the series was gone at the end of it."""
-    if slot >= len(parts[MEAN]) or (ENDED in parts and known(parts[ENDED][slot : slot + 1])):
+    if slot >= len(parts[MEAN]) or (ENDED in parts and without_gaps(parts[ENDED][slot : slot + 1])):
         return GAP
     return parts[MEAN][slot]
 

@@ -26,10 +26,10 @@ from dwd.features.metrics.columns import (
     Column,
     Parts,
     bucket_bounds,
-    gaps,
+    empty_column,
     is_bucket,
-    known,
     last_value,
+    without_gaps,
 )
 from dwd.runtime.observability.query import NODE, Combine, Labels, Query, Read, Series
 
@@ -69,7 +69,7 @@ class Evaluation:
     _read: dict[Labels, Parts] = field(default_factory=dict)
     _effort: int = 0
 
-    def take(self, chunk: Chunk, until: float = math.inf) -> Work[None]:
+    def add_chunk(self, chunk: Chunk, until: float = math.inf) -> Work[None]:
         """Reads the chunk up to a time. Raises InvalidArgument when the answer grows too large."""
         ranges = list(self._find_ranges(chunk, min(until, chunk.end)))
         if not ranges:
@@ -84,7 +84,7 @@ class Evaluation:
             if self._should_yield(len(ranges) * len(parts)):
                 yield
 
-    def partial(self) -> Work[Partial]:
+    def build_partial(self) -> Work[Partial]:
         """Combines the series that were read into their groups."""
         groups, names = Partial(), sorted(set(self.query.by))
         for labels, parts in self._read.items():
@@ -104,7 +104,7 @@ class Evaluation:
 
     def _matches(self, labels: Labels) -> bool:
         named = {**dict(labels), NODE: self.node}
-        return all(matcher.holds(named.get(matcher.label, "")) for matcher in self.query.where)
+        return all(matcher.matches(named.get(matcher.label, "")) for matcher in self.query.where)
 
     def _find_ranges(self, chunk: Chunk, until: float) -> Iterator[_Range]:
         for point, (begin, end) in enumerate(self.windows):
@@ -164,7 +164,7 @@ class Evaluation:
             self.held.values += len(self.windows)
             if self.held.values > 4 * VALUES_MAX:
                 raise too_large(self.query)
-            parts[part] = gaps(len(self.windows))
+            parts[part] = empty_column(len(self.windows))
         return parts[part]
 
     def _compute_contribution(self, parts: Parts) -> Parts:
@@ -228,18 +228,18 @@ def _fold(
     into: Column, column: Column, ranges: list[_Range], reduce: Callable[[Sequence[float]], float], fold: Fold
 ) -> None:
     for point, low, high, _, _ in ranges:
-        if values := known(column[low:high]):
+        if values := without_gaps(column[low:high]):
             value, before = reduce(values), into[point]
             into[point] = value if math.isnan(before) else fold(before, value)
 
 
 def _add_gains(into: Column, column: Column, ranges: list[_Range]) -> None:
     for point, low, high, first_outside, last_outside in ranges:
-        if values := known(column[low:high]):
+        if values := without_gaps(column[low:high]):
             gained = sum(values)
             if first_outside or last_outside:
-                gained -= first_outside * sum(known(column[low : low + 1]))
-                gained -= last_outside * sum(known(column[high - 1 : high]))
+                gained -= first_outside * sum(without_gaps(column[low : low + 1]))
+                gained -= last_outside * sum(without_gaps(column[high - 1 : high]))
             into[point] = gained if math.isnan(into[point]) else into[point] + gained
 
 
@@ -266,7 +266,7 @@ def _build_series(query: Query, group: Labels, parts: Parts) -> Series:
 
 
 def _estimate_quantile(quantile: float, bounds: Sequence[tuple[float, float]], counts: Sequence[float]) -> float:
-    rank, below = quantile * sum(known(counts)), 0.0
+    rank, below = quantile * sum(without_gaps(counts)), 0.0
     for (low, high), count in zip(bounds, counts, strict=True):
         if count > 0:
             if below + count >= rank:

@@ -56,8 +56,8 @@ class LiveAnswers:
             return cached[1]
         chunk, evaluation = Chunk(start=0, step=1), Evaluation(query=query, node=node, windows=[(0, 1)], held=held)
         chunk.put(0, sample)
-        yield from evaluation.take(chunk)
-        answer = yield from evaluation.partial()
+        yield from evaluation.add_chunk(chunk)
+        answer = yield from evaluation.build_partial()
         if len(self._answers) >= ANSWERS_MAX:
             self._answers.clear()
         if len(sample) <= SERIES_MAX:

@@ -113,7 +113,7 @@ class LocalHistory:
         """The samples of the open stretch that the journal lacks."""
 
     @property
-    def trouble(self) -> str:
+    def disk_error(self) -> str:
         """The reason why the history cannot be written to disk, or "" if it can."""
         return "the disk is not responding" if self._is_hung() else self._failure
 
@@ -134,7 +134,7 @@ class LocalHistory:
         """Records the slot that has begun, so that a stop loses nothing."""
         await self._record(last=True)
 
-    async def tell(
+    async def evaluate_partials(
         self, node: str, queries: Sequence[Query], span: Span, caller_unix_ms: int, deadline: float
     ) -> list[Partial]:
         """Returns this node's partial answers. Raises InvalidArgument (too large), Busy and DeadlineExceeded."""
@@ -181,7 +181,7 @@ class LocalHistory:
     async def _record(self, *, last: bool, is_quiet: bool = False) -> None:
         samples = await self._turns(self.sampler.take())
         at = (int(self._timeline.now()) // STEP - (not last)) * STEP
-        if self._timeline.has_returned():
+        if self._timeline.take_jump_undone():
             self._recent, self._drop_after, self._unwritten = Recent(), at, []
         at = max(at, self._recent.end - STEP)
         await self._turns(self._recent.put(at, samples))
@@ -263,7 +263,7 @@ class LocalHistory:
                 resolution = resolution_for(min(window, span.step) if span.points > 1 else window / SLOTS_A_WINDOW)
                 for chunk, counts_until in self._archive.chunks(evaluation.query.metric, resolution, since, until):
                     self._require_time(deadline)
-                    for _ in evaluation.take(chunk, counts_until):
+                    for _ in evaluation.add_chunk(chunk, counts_until):
                         self._require_time(deadline)
         except StorageFailed:
             return None
@@ -280,8 +280,8 @@ class LocalHistory:
         for evaluation, start in zip(evaluations, since, strict=True):
             for chunk in self._recent.chunks(evaluation.query.metric, start):
                 effort += len(chunk.series)
-                yield from evaluation.take(chunk)
-            partials.append((yield from evaluation.partial()))
+                yield from evaluation.add_chunk(chunk)
+            partials.append((yield from evaluation.build_partial()))
             if (values := values + size(partials[-1])) > VALUES_MAX:
                 raise too_large(evaluation.query)
             if (effort := effort + 1) * len(evaluation.windows) >= SERIES_A_TURN:
@@ -335,7 +335,7 @@ class Timeline:
         self._monotonic, self._now = monotonic, wall + self.ahead
         return self._now
 
-    def has_returned(self) -> bool:
+    def take_jump_undone(self) -> bool:
         """Returns whether a forward clock step has been undone since the last call."""
         returned, self._returned = self._returned, False
         return returned

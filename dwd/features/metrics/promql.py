@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from dwd.features.metrics.catalogue import declared
+from dwd.features.metrics.catalogue import find_metric
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.prometheus_names import prometheus_name
 from dwd.runtime.observability.query import NOW, Combine, Matcher, Query, Read
@@ -28,7 +28,7 @@ def promql(query: Query, *, where: Sequence[Matcher] = (), by: Sequence[str] = (
 
     `where` and `by` add to those of the query. `window` stands in where the query has none.
     """
-    instrument = declared(query.metric)
+    instrument = find_metric(query.metric)
     name, labels = prometheus_name(instrument), (*by, *query.by)
     braces = _format_matchers((*where, *query.where))
     ranged = f"{braces}[{duration(query.window_seconds) if query.window_seconds else window or duration(NOW.step)}]"
@@ -49,7 +49,7 @@ def promql(query: Query, *, where: Sequence[Matcher] = (), by: Sequence[str] = (
 
 def selector(query: Query) -> str:
     """Returns the selector of the query's counter or gauge. Raises NotFound as `promql` does."""
-    return prometheus_name(declared(query.metric)) + _format_matchers(query.where)
+    return prometheus_name(find_metric(query.metric)) + _format_matchers(query.where)
 
 
 def duration(seconds: int) -> str:

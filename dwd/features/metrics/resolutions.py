@@ -26,9 +26,9 @@ from dwd.features.metrics.columns import (
     Chunk,
     Column,
     Parts,
-    gaps,
-    known,
+    empty_column,
     last_value,
+    without_gaps,
 )
 
 
@@ -72,9 +72,9 @@ def downsample(chunks: Iterable[Chunk], resolution: Resolution, start: int) -> C
         for labels, parts in chunk.series.items():
             into = coarse.series.setdefault(labels, {})
             for part, column, reduce, fold in _list_reductions(parts):
-                _reduce(into.setdefault(part, gaps(coarse.slots)), column, slices, reduce, fold)
+                _reduce(into.setdefault(part, empty_column(coarse.slots)), column, slices, reduce, fold)
             if MEAN in parts:
-                _mark_ends(into.setdefault(ENDED, gaps(coarse.slots)), parts, slices)
+                _mark_ends(into.setdefault(ENDED, empty_column(coarse.slots)), parts, slices)
     for parts in coarse.series.values():
         _finish(parts)
     return coarse
@@ -105,7 +105,7 @@ def _list_reductions(parts: Parts) -> list[tuple[str, Column, _Reduce, _Fold]]:
 
 def _reduce(into: Column, column: Column, slices: list[tuple[int, slice]], reduce: _Reduce, fold: _Fold) -> None:
     for slot, inside in slices:
-        if values := known(column[inside]):
+        if values := without_gaps(column[inside]):
             into[slot] = reduce(values) if math.isnan(into[slot]) else fold(into[slot], reduce(values))
 
 
@@ -113,7 +113,7 @@ def _mark_ends(into: Column, parts: Parts, slices: list[tuple[int, slice]]) -> N
     for slot, inside in slices:
         if not math.isnan(last_value(parts, inside.stop - 1)):
             into[slot] = GAP
-        elif known(parts[MEAN][inside]):
+        elif without_gaps(parts[MEAN][inside]):
             into[slot] = 1
 
 
@@ -123,7 +123,7 @@ def _finish(parts: Parts) -> None:
         parts[SUM] = _round_to_float32(parts[SUM])
     if MEAN not in parts:
         return
-    if not known(parts[ENDED]):
+    if not without_gaps(parts[ENDED]):
         del parts[ENDED]
     counts = parts.pop(COUNT)
     if parts[MIN].tobytes() == parts[MAX].tobytes():

@@ -14,9 +14,9 @@ from dwd.base.units import DAY_SECONDS
 from dwd.features.metrics import catalogue
 from dwd.features.metrics.resolutions import RESOLUTIONS
 from dwd.features.metrics.wiring import cluster_history
-from dwd.features.sql.core.errors import silent
+from dwd.features.sql.core.errors import unreachable_nodes_error
 from dwd.features.sql.core.pages import Row
-from dwd.features.sql.core.ranges import holds
+from dwd.features.sql.core.ranges import ranges_contain
 from dwd.features.sql.core.scans import OperatorTable, Scan
 from dwd.features.sql.core.tables import INTEGER, MAP, NUMBER, TEXT, TIME, table
 from dwd.runtime.observability import metrics
@@ -66,11 +66,11 @@ async def metric_rows(history: MetricHistory, clock: Clock, scan: Scan) -> Async
 
     async def ask(queries: Iterable[Query], span: Span) -> Answer:
         answer = await history.ask(tuple(queries), span, clock.monotonic() + CALL_SECONDS)
-        if missing := [node for node in answer.unreachable if holds(scan.ranges("node"), node)]:
-            raise silent(missing)
+        if missing := [node for node in answer.unreachable if ranges_contain(scan.ranges("node"), node)]:
+            raise unreachable_nodes_error(missing)
         return answer
 
-    for instrument in (metric for metric in catalogue.instruments().values() if holds(names, metric.name)):
+    for instrument in (metric for metric in catalogue.instruments().values() if ranges_contain(names, metric.name)):
         queries = _build_queries(instrument, scan)
         first = next(iter(queries.values()))
         if scan.distinct and _SERIES_COLUMNS.issuperset(scan.columns):

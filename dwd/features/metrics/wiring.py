@@ -15,7 +15,7 @@ from dwd.runtime.observability import increments, metrics
 from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.quiet import QuietWatch
 from dwd.runtime.serial import ThreadLanes
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 from dwd.runtime.worker import Progress
 
 _FAILING = metrics.gauge(
@@ -73,7 +73,7 @@ def cluster_history(context: FeatureContext) -> ClusterHistory:
     archive = Archive(context.paths.metric_history, vfs=context.vfs, on_evicted=_EVICTED.add)
     lanes = ThreadLanes(threads=1, name="dwd-history")
     lane = lanes.lane("history")
-    local = LocalHistory(archive, clock=clock, thread=lane.submit, turns=in_turns)
+    local = LocalHistory(archive, clock=clock, thread=lane.submit, turns=run_in_steps)
     worker = HistoryWorker(local, context.workers.quiet)
 
     async def close() -> None:
@@ -86,7 +86,7 @@ def cluster_history(context: FeatureContext) -> ClusterHistory:
                 await lanes.close()
 
     context.workers.add(worker)
-    context.stack.callback(_FAILING.watch(lambda: int(bool(local.trouble))))
+    context.stack.callback(_FAILING.watch(lambda: int(bool(local.disk_error))))
     context.stack.callback(_SIZE.watch(lambda: archive.used_bytes))
     context.stack.callback(_LEFT_OUT.watch(lambda: local.sampler.left_out))
     context.stack.push_async_callback(close)

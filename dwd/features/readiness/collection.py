@@ -44,7 +44,7 @@ async def collect_inventory(context: FeatureContext) -> Inventory:
     return Inventory(
         keys=await read_key_states(context.meta, deadline=context.deadline()),
         sections=sections,
-        unrouted_rules=(await alert_service(context).snapshot(nearby=True)).unheard_rules(),
+        unrouted_rules=(await alert_service(context).snapshot(nearby=True)).unrouted_rules(),
         not_compared=tuple(kind.title for kind in regional if not kind.handler and _is_configuration(kind)),
         total_bytes=status.usable_capacity.total_bytes if status.HasField("usable_capacity") else None,
         free_bytes=status.usable_capacity.free_bytes,
@@ -81,7 +81,7 @@ def _read_settings(topology: Topology) -> dict[str, dict[str, str]]:
     for row in topology.settings:
         name, scope = split_key(row.name)
         if name in portable and row.value and scope.level in {Level.CLUSTER, Level.BUCKET}:
-            chosen[row.name] = portable[name].shown(row.value)
+            chosen[row.name] = portable[name].format_stored(row.value)
     defaults = {
         name: setting.kind.show(next(layer.value for layer in setting.layers(topology) if not layer.key))
         for name, setting in portable.items()

@@ -8,14 +8,14 @@ from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check, warning
 from dwd.features.diagnosis.core.facts import Facts
 from dwd.regions.failover.core.inventory import Finding
-from dwd.regions.failover.readiness import HURRIED_ASK_SECONDS, has_counterpart
+from dwd.regions.failover.readiness import HURRIED_ASK_SECONDS, has_peer_data_region
 
 SOURCE = "readiness"
 
 
 async def _gather(context: FeatureContext) -> tuple[Finding, ...]:
     monitor = context.regions.failover.readiness
-    if monitor is None or not has_counterpart(context.meta.view.federation()):
+    if monitor is None or not has_peer_data_region(context.meta.view.federation()):
         return ()
     return (await monitor.check(seconds=HURRIED_ASK_SECONDS)).findings
 

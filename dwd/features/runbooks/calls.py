@@ -12,7 +12,7 @@ from dwd.base.errors import DeadlineExceeded, DwError, NotFound, OutcomeUnknown
 from dwd.features.runbooks.core.admin_port import Actor, AdminPort
 from dwd.features.runbooks.core.interpreter import Task
 from dwd.features.runbooks.core.model import Action
-from dwd.features.runbooks.core.secrecy import concealed, revealed, scrubbed
+from dwd.features.runbooks.core.secrecy import conceal_secrets, mask_secrets, reveal_secrets
 from dwd.meta.core.fencing import Fence
 from dwd.meta.fence_scope import fenced_by
 from dwd.objects.notifications.webhook import Webhook
@@ -32,7 +32,7 @@ async def call(
     try:
         async with asyncio.timeout((step.action is Action.DO and step.timeout_ms / 1000) or CALL_SECONDS):
             with fenced_by(fence) if fence else nullcontext():
-                answer = await admin.call(actor, step.verb, revealed(task.input, secrets))
+                answer = await admin.call(actor, step.verb, reveal_secrets(task.input, secrets))
     except TimeoutError:
         raise DeadlineExceeded("runbook.timeout", f"{step.verb} timed out") from None
     except DwError:
@@ -41,7 +41,7 @@ async def call(
         raise OutcomeUnknown(
             "runbook.defect", f"{step.verb} failed with an internal error: {type(error).__name__}"
         ) from None
-    return concealed(answer, task.path, new_secrets), new_secrets
+    return conceal_secrets(answer, task.path, new_secrets), new_secrets
 
 
 def webhook_of(task: Task, webhooks: Webhooks) -> Webhook | None:
@@ -56,6 +56,6 @@ def webhook_of(task: Task, webhooks: Webhooks) -> Webhook | None:
     return webhook
 
 
-def told(error: DwError, secrets: Mapping[str, str]) -> str:
+def format_step_error(error: DwError, secrets: Mapping[str, str]) -> str:
     """Formats an error and its hint, with secrets masked."""
-    return scrubbed(f"{error.message}; {error.hint}" if error.hint else error.message, secrets)
+    return mask_secrets(f"{error.message}; {error.hint}" if error.hint else error.message, secrets)

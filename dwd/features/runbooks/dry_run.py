@@ -11,14 +11,14 @@ from dataclasses import replace
 from typing import Any
 
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, PermissionDenied
-from dwd.base.job_arguments import with_plain_words
+from dwd.base.job_arguments import normalize_choices
 from dwd.base.units import counted, format_duration
-from dwd.features.runbooks.calls import Webhooks, call, told, webhook_of
+from dwd.features.runbooks.calls import Webhooks, call, format_step_error, webhook_of
 from dwd.features.runbooks.context import RunbookContext
 from dwd.features.runbooks.core.admin_port import Actor
-from dwd.features.runbooks.core.interpreter import Interpreter, Mode, Task, failed
+from dwd.features.runbooks.core.interpreter import Interpreter, Mode, Task, mark_failed
 from dwd.features.runbooks.core.model import Action, Entry, Runbook, State
-from dwd.features.runbooks.thread_pool import in_pool
+from dwd.features.runbooks.thread_pool import run_in_pool
 from dwd.meta.core.control.rows import Role, Standing
 
 SECONDS_MAX = 120.0
@@ -31,13 +31,13 @@ class DryRun:
         self._admin = context.admin
         self._changed = False
 
-    async def of(self, runbook: Runbook, parameters: Mapping[str, Any]) -> tuple[list[Entry], str]:
+    async def run(self, runbook: Runbook, parameters: Mapping[str, Any]) -> tuple[list[Entry], str]:
         """Returns the steps, and why the run would fail, if it would. Raises DeadlineExceeded."""
         interpreter = Interpreter(runbook, parameters, run="(dry run)", by=self._actor.name)
         entries: dict[str, Entry] = {}
         try:
             async with asyncio.timeout(SECONDS_MAX):
-                while (turn := await in_pool(interpreter.turn, entries, Mode.REHEARSE)).tasks:
+                while (turn := await run_in_pool(interpreter.next_turn, entries, Mode.REHEARSE)).tasks:
                     task = turn.tasks[0]
                     entry = await self._tried(task, task.entry(len(entries) + 1, self._context.clock.unix_ms()))
                     entries[task.path] = entry
@@ -55,9 +55,9 @@ class DryRun:
                 return entry
             entry = await self._pre_flight(task, replace(entry, state=State.PLANNED))
         except (InvalidArgument, PermissionDenied) as error:
-            return failed(entry, told(error, self._secrets))
+            return mark_failed(entry, format_step_error(error, self._secrets))
         except DwError as error:
-            entry = failed(entry, told(error, self._secrets))
+            entry = mark_failed(entry, format_step_error(error, self._secrets))
         if entry.state is State.FAILED and self._changed:
             why = "" if entry.output is not None else f": {entry.error}"
             return replace(entry, state=State.UNSURE, error=f"would fail now, but earlier steps may change that{why}")
@@ -66,13 +66,17 @@ class DryRun:
     async def _pre_flight(self, task: Task, entry: Entry) -> Entry:
         step = task.step
         if step.starts_job:
-            request = {"kind": step.verb, "arguments": with_plain_words(step.verb, task.arguments), "force": step.force}
+            request = {
+                "kind": step.verb,
+                "arguments": normalize_choices(step.verb, task.arguments),
+                "force": step.force,
+            }
             plan = await self._admin.call(self._actor, "Jobs/PlanJob", request)
             lines = (*plan["lines"], *plan["estimates"], *(f"warning: {text}" for text in plan["warnings"]))
             return replace(entry, text="\n".join(f"- {line}" for line in lines))
         if step.verb and self._admin.verbs.methods[step.verb].reads:
             result, _ = await call(self._admin, self._actor, task, self._secrets)
-            return await in_pool(task.judged, entry, result)
+            return await run_in_pool(task.apply_result, entry, result)
         if step.verb:
             self._admin.verbs.methods[step.verb].validate(task.input)
         elif step.action is Action.NOTIFY:

@@ -20,16 +20,16 @@ import structlog
 
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, NotFound, OutcomeUnknown
 from dwd.base.ids import CONTROL_GROUP, JobId, job_name, stamp_ms
-from dwd.base.job_arguments import normalized
-from dwd.features.runbooks.calls import Webhooks, call, told, webhook_of
+from dwd.base.job_arguments import normalize_arguments
+from dwd.features.runbooks.calls import Webhooks, call, format_step_error, webhook_of
 from dwd.features.runbooks.context import RunbookContext
 from dwd.features.runbooks.core.admin_port import Actor
-from dwd.features.runbooks.core.interpreter import Task, failed, in_doubt
+from dwd.features.runbooks.core.interpreter import Task, mark_failed, mark_in_doubt
 from dwd.features.runbooks.core.language import ATTEMPTS_MAX
 from dwd.features.runbooks.core.model import JOB_KIND, OPEN, Action, Entry, State
-from dwd.features.runbooks.core.replies import settled
-from dwd.features.runbooks.journal import Journal, key_of, packed
-from dwd.features.runbooks.thread_pool import in_pool
+from dwd.features.runbooks.core.replies import apply_replies
+from dwd.features.runbooks.journal import Journal, encode_secrets, key_of
+from dwd.features.runbooks.thread_pool import run_in_pool
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish, arguments_of
 from dwd.meta.core.control.queries import NEWEST
 from dwd.meta.core.fencing import FENCED
@@ -106,7 +106,7 @@ class StepExecutor:
             entry = await self._record(await self._cancel_step(task, entry))
         elif entry.state is State.RUNNING and not self._is_repeatable(task):
             caveat = "" if self._shards_fenced and is_fenced(self._context, task.step.verb) else f"; {_LATE_CALL}"
-            entry = await self._record(in_doubt(entry, f"the job runner was interrupted{caveat}"))
+            entry = await self._record(mark_in_doubt(entry, f"the job runner was interrupted{caveat}"))
         elif entry.state is State.RUNNING and task.step.action is Action.NOTIFY:
             entry = await self._record(
                 self._reset_for_retry(entry, "the job runner was interrupted, so the notification may arrive twice")
@@ -141,10 +141,10 @@ class StepExecutor:
             if error.code == FENCED:
                 raise
             forgotten = entry.job and isinstance(error, NotFound)  # control keeps only the latest jobs that are over
-            return (in_doubt if forgotten else failed)(entry, told(error, self._secrets))
+            return (mark_in_doubt if forgotten else mark_failed)(entry, format_step_error(error, self._secrets))
         except Exception as error:  # noqa: BLE001 - a defect in one step must not keep the run from being undone
             _log.exception("runbook step failed with an internal error", job=job_name(self._job.id), step=entry.path)
-            return failed(entry, f"internal error: {type(error).__name__}")
+            return mark_failed(entry, f"internal error: {type(error).__name__}")
         return replace(entry, state=state)
 
     async def _call(self, task: Task, entry: Entry) -> Entry:
@@ -158,10 +158,10 @@ class StepExecutor:
             unknown = isinstance(error, OutcomeUnknown | DeadlineExceeded) and (
                 owes_undo or not self._is_repeatable(task)
             )
-            return (in_doubt if unknown else failed)(entry, told(error, self._secrets))
+            return (mark_in_doubt if unknown else mark_failed)(entry, format_step_error(error, self._secrets))
         self._secrets |= secrets
-        self._unsealed[task.path] = packed(secrets)
-        return await in_pool(task.judged, entry, result)
+        self._unsealed[task.path] = encode_secrets(secrets)
+        return await run_in_pool(task.apply_result, entry, result)
 
     async def _check(self, task: Task, entry: Entry) -> Entry:
         while True:
@@ -193,7 +193,7 @@ class StepExecutor:
 
     def _normalize_arguments(self, task: Task) -> dict[str, str]:
         """Returns a job's arguments in their stored form. In every attempt, "2h ago" counts from the run's start."""
-        return normalized(task.step.verb, task.arguments, stamp_ms(self._row.created))
+        return normalize_arguments(task.step.verb, task.arguments, stamp_ms(self._row.created))
 
     async def _find_started_job(self, task: Task) -> JobId | None:
         """Finds the job of an attempt whose outcome is unknown. Job ids and revisions are both log indexes."""
@@ -213,10 +213,10 @@ class StepExecutor:
 
     async def _follow(self, task: Task, entry: Entry, job: JobId) -> Entry:
         jobs, deadline, late = self._context.jobs, self._context.deadline, False
-        while not (row := await self._retry(lambda: jobs.get(job, deadline=deadline()))).over:
+        while not (row := await self._retry(lambda: jobs.get(job, deadline=deadline()))).is_finished:
             late = 0 < task.step.timeout_ms <= self._now() - entry.tried_unix_ms
             if (late or task.stop) and entry.joined:
-                return failed(
+                return mark_failed(
                     entry, f"{job_name(job)} has not finished; it keeps running because this run did not start it"
                 )
             if (late or task.stop) and row.state is not JobState.CANCELLING:
@@ -225,9 +225,9 @@ class StepExecutor:
             await self._back_off(entry)
         if row.state is not JobState.DONE:
             why = f"failed: {row.error}" if row.error else "timed out" if late else "was cancelled"
-            return failed(entry, f"{job_name(job)} {why}")
+            return mark_failed(entry, f"{job_name(job)} {why}")
         result = {"job": job_name(job), "result": row.result}
-        return await in_pool(task.judged, replace(entry, text=row.result), result)
+        return await run_in_pool(task.apply_result, replace(entry, text=row.result), result)
 
     async def _notify(self, task: Task) -> None:
         actor = await self._authorize_starter(JOB_KIND)
@@ -248,14 +248,14 @@ class StepExecutor:
         def advance(current: Entry) -> Entry:
             if current.state is not waiting:
                 return current
-            after = settled(current)
+            after = apply_replies(current)
             if after is None and waiting is State.DOUBTFUL and current.claimed and task.step.idempotent:
                 return replace(current, state=State.RETRYING, error="the script was interrupted")
             if waiting is State.DOUBTFUL:
                 return self._set_end_time(after or current)
             if after is None and self._now() >= until:
                 unknown = current.claimed and not task.step.idempotent
-                after = (in_doubt if unknown else failed)(current, "timed out waiting for a response")
+                after = (mark_in_doubt if unknown else mark_failed)(current, "timed out waiting for a response")
             return self._set_end_time(_retry_if_allowed(task, after or current))
 
         while entry.state is waiting:
@@ -273,7 +273,9 @@ class StepExecutor:
         """Ends a cancelled run's step that waits for an operator. An earlier reply or claim still counts."""
 
         def cancel(current: Entry) -> Entry:
-            return self._set_end_time(_cut_short(settled(current) or current)) if current.state in OPEN else current
+            return (
+                self._set_end_time(_cut_short(apply_replies(current) or current)) if current.state in OPEN else current
+            )
 
         entry = await self._retry(lambda: self._journal.amend(self._job.id, task.path, cancel, self._job.fence))
         self.entries[task.path] = entry

@@ -45,7 +45,7 @@ def key_of(job: JobId, path: str | None = None) -> str:
     return f"{job:016x}" if path is None else f"{job:016x}/{path}"
 
 
-def packed(secrets: Mapping[str, str]) -> bytes:
+def encode_secrets(secrets: Mapping[str, str]) -> bytes:
     return json.dumps(secrets).encode() if secrets else b""
 
 
@@ -61,7 +61,7 @@ class Journal:
     async def start(self, run: Run, secrets: Mapping[str, str]) -> JobId:
         """Stores the run request, and starts the job that executes it."""
         context, order = self._context, chance.token_hex(8)
-        await self.orders.put(order, run, secret=packed(secrets))
+        await self.orders.put(order, run, secret=encode_secrets(secrets))
         arguments = {"runbook": run.runbook, "order": order}
         try:
             job, _ = await context.jobs.start(

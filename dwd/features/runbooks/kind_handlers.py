@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import cast
 
-from dwd.api.admin.kinds.fields import blaming
+from dwd.api.admin.kinds.fields import attribute_errors_to
 from dwd.api.admin.kinds.handler import Call, Entry, Handler
 from dwd.features.context import FeatureContext
 from dwd.features.runbooks.store import RunbookStore
@@ -25,7 +25,7 @@ class RunbookHandler(Handler[RunbookEntry]):
         return {name: RunbookEntry(source=source) for name, source in self._sources.items()}
 
     async def plan_put(self, name: str, wanted: RunbookEntry, _current: RunbookEntry | None) -> list[Call]:
-        with blaming("source"):
+        with attribute_errors_to("source"):
             await self._store.check(name, wanted.source, self._sources)
         self._sources[name] = wanted.source
         return [Call("Runbooks/PutRunbook", {"name": name, "source": wanted.source})]

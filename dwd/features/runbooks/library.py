@@ -11,8 +11,8 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.features.runbooks.context import RunbookContext
 from dwd.features.runbooks.core.language import parse
 from dwd.features.runbooks.core.model import Runbook
-from dwd.features.runbooks.thread_pool import in_pool
-from dwd.meta.core.command_versions import too_early
+from dwd.features.runbooks.thread_pool import run_in_pool
+from dwd.meta.core.command_versions import version_needed_error
 from dwd.runtime.pinned_package import read_folder
 
 SPELLINGS_VERSION = 19
@@ -35,10 +35,10 @@ def source_of(name: str) -> str:
 
 async def load(context: RunbookContext, source: str) -> Runbook:
     """Parses a runbook in the thread pool. Raises InvalidArgument."""
-    return await in_pool(parse, source, context.admin.verbs)
+    return await run_in_pool(parse, source, context.admin.verbs)
 
 
-def require_known_spellings(context: RunbookContext, runbook: Runbook, kept_texts: Mapping[str, str]) -> None:
+def require_compatible_syntax(context: RunbookContext, runbook: Runbook, kept_texts: Mapping[str, str]) -> None:
     """Raises Conflict if a dwd 1.1 node could take over the run but could not parse its source or parameters."""
     places = [f"the value on line {line}" for line in runbook.new_spellings]
     booleans = (
@@ -48,4 +48,4 @@ def require_known_spellings(context: RunbookContext, runbook: Runbook, kept_text
     )
     places += [name for name in booleans if kept_texts[name] not in {"true", "yes", "false", "no"}]
     if places and context.meta.version(CONTROL_GROUP) < SPELLINGS_VERSION:
-        raise too_early(f"{places[0]}, unless it is written like 90m or true,", SPELLINGS_VERSION)
+        raise version_needed_error(f"{places[0]}, unless it is written like 90m or true,", SPELLINGS_VERSION)

@@ -14,14 +14,14 @@ from dwd.base.ids import job_name, stamp_ms
 from dwd.features.runbooks.calls import Webhooks
 from dwd.features.runbooks.context import RunbookContext
 from dwd.features.runbooks.core.interpreter import Interpreter, Mode, Turn
-from dwd.features.runbooks.core.model import JOB_KIND, OPEN, Entry, State, clipped
+from dwd.features.runbooks.core.model import JOB_KIND, OPEN, Entry, State, clip_text
 from dwd.features.runbooks.core.parameters import bind
-from dwd.features.runbooks.core.replies import next_move
+from dwd.features.runbooks.core.replies import describe_next_action
 from dwd.features.runbooks.executor import StepExecutor
 from dwd.features.runbooks.journal import Journal, Run, key_of
-from dwd.features.runbooks.library import load, require_known_spellings
+from dwd.features.runbooks.library import load, require_compatible_syntax
 from dwd.features.runbooks.store import RunbookStore
-from dwd.features.runbooks.thread_pool import in_pool
+from dwd.features.runbooks.thread_pool import run_in_pool
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.fencing import FENCED
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
@@ -56,7 +56,7 @@ class RunbookKind:
         else:
             source = await RunbookStore(self._context).read_source(arguments.get("runbook", ""))
             bind(runbook := await load(self._context, source), _extract_parameters(arguments), {})
-            require_known_spellings(self._context, runbook, arguments)
+            require_compatible_syntax(self._context, runbook, arguments)
         line = (
             f"run {arguments['runbook']} with the permissions of whoever starts it; see `dwctl runbook status` "
             "for the steps"
@@ -102,7 +102,7 @@ class RunbookKind:
                 raise
             state, outcome = "failed", f"the run was aborted and not undone: {error.message}"
         run = replace(
-            run, state=state, outcome=clipped(outcome, OUTCOME_BYTES_MAX), ended_unix_ms=context.clock.unix_ms()
+            run, state=state, outcome=clip_text(outcome, OUTCOME_BYTES_MAX), ended_unix_ms=context.clock.unix_ms()
         )
         await journal.trim(job.fence)
         await journal.close(job.id, run, job.fence)
@@ -145,7 +145,7 @@ async def _drive(job: RunningJob, interpreter: Interpreter, executor: StepExecut
                     {path: running for path, running in working.items() if not running.done()},
                     {**executor.entries},
                 )
-                turn = await in_pool(interpreter.turn, entries, mode)
+                turn = await run_in_pool(interpreter.next_turn, entries, mode)
                 if not turn.tasks:
                     return turn
                 for task in turn.tasks:
@@ -161,7 +161,9 @@ async def _wait_for_any_step(job: RunningJob, executor: StepExecutor, working: s
     while not any(task.done() for task in working):
         await asyncio.wait(working, timeout=REPORT_SECONDS, return_when=asyncio.FIRST_COMPLETED)
         waiting = [entry for entry in executor.entries.values() if entry.state in OPEN]
-        blocker = "; ".join(f"{entry.path}: {next_move(entry, job_name(job.id)) or entry.state}" for entry in waiting)
+        blocker = "; ".join(
+            f"{entry.path}: {describe_next_action(entry, job_name(job.id)) or entry.state}" for entry in waiting
+        )
         if executor.failure:
             blocker = f"a call that is being retried: {executor.failure}; {blocker}".removesuffix("; ")
         if blocker != reported:

@@ -11,7 +11,7 @@ from dwd.base.json_form import to_json
 from dwd.base.units import KIB
 from dwd.features.runbooks.context import RunbookContext
 from dwd.features.runbooks.library import load, shipped, source_of
-from dwd.meta.core.command_versions import too_early
+from dwd.meta.core.command_versions import version_needed_error
 
 KIND = "runbook.source"
 VERSION = 20
@@ -32,7 +32,7 @@ class RunbookStore:
 
     def list_known(self) -> dict[str, str]:
         """Returns the sources by name from this node's copy, which needs no quorum and may be behind."""
-        return {record.name: record.value.source for record in self._records.known(self._context.meta.view)}
+        return {record.name: record.value.source for record in self._records.read_local(self._context.meta.view)}
 
     async def read_source(self, name: str) -> str:
         """Returns the current source of a stored or built-in runbook. Raises NotFound."""
@@ -42,7 +42,7 @@ class RunbookStore:
     async def check(self, name: str, source: str, stored: Mapping[str, str]) -> None:
         """Raises InvalidArgument or Conflict unless the runbook can be added to the `stored` runbooks."""
         if self._context.meta.version(CONTROL_GROUP) < VERSION:
-            raise too_early("storing a runbook", VERSION)
+            raise version_needed_error("storing a runbook", VERSION)
         if name in shipped() or name == "runs":  # the console has /ui/runbooks/runs
             raise InvalidArgument("runbook.invalid", f"the name {name} is reserved", hint="choose another name")
         if (own_name := (await load(self._context, source)).name) != name:

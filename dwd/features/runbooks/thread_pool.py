@@ -19,7 +19,7 @@ PAUSE_SECONDS = 0.000_5
 _POOL = ThreadPoolExecutor(THREADS, thread_name_prefix="runbooks")
 
 
-async def in_pool(work: Callable[[*Given], V], *arguments: *Given) -> V:
+async def run_in_pool(work: Callable[[*Given], V], *arguments: *Given) -> V:
     """Runs `work` in the pool. Its expressions yield often to the event loop, and stop if the caller is cancelled."""
     caller_gone = threading.Event()
 

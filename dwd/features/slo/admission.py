@@ -23,7 +23,7 @@ class Admission:
         self._view, self._reader = meta.view, SloReader(meta, clock)
 
     @property
-    def binds(self) -> bool:
+    def is_enabled(self) -> bool:
         return HOLD_RISKY_WORK.of(self._view.topology())
 
     def blocker(self, standings: Iterable[BudgetStatus]) -> str:
@@ -36,9 +36,9 @@ class Admission:
             for status in standings
             if status.objective.unit is not Unit.DRILLS and status.budget_left is not None and status.budget_left < LOW
         ]
-        if not low or not self.binds:
+        if not low or not self.is_enabled:
             return ""
         return f"the error budget of {first_few(low, 3)} to recover to {LOW * 100:.0f} % ({HOLD_RISKY_WORK.name})"
 
     async def blocker_of_job(self, kind: str) -> str:
-        return self.blocker(await self._reader.current()) if kind in RISKY_JOBS and self.binds else ""
+        return self.blocker(await self._reader.current()) if kind in RISKY_JOBS and self.is_enabled else ""

@@ -7,7 +7,7 @@ from dwd.base.errors import NotFound
 from dwd.base.frozen import frozen
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.settings.declaration import TIER
-from dwd.base.slo.objectives import Objective, in_force
+from dwd.base.slo.objectives import Objective, effective_objectives
 from dwd.base.units import counted
 from dwd.meta import events
 from dwd.meta.client import MetaClient
@@ -40,16 +40,16 @@ class Catalogue:
         self._meta, self._clock = meta, clock
         self._records = Records("slo.objectives", Applied, meta=meta, clock=clock)
 
-    def known(self) -> tuple[Objective, ...]:
+    def read_local(self) -> tuple[Objective, ...]:
         """Returns the objectives from the local control group replica."""
         view = self._meta.view
-        applied = (objective for record in self._records.known(view) for objective in record.value.objectives)
-        return in_force(TIER.of(view.topology()), applied)
+        applied = (objective for record in self._records.read_local(view) for objective in record.value.objectives)
+        return effective_objectives(TIER.of(view.topology()), applied)
 
     async def current(self) -> tuple[Objective, ...]:
         """Reads the current objectives from the control group, and raises the errors of that read."""
         record = await self._records.find(_RECORD_NAME)
-        return in_force(TIER.of(self._meta.view.topology()), record.value.objectives if record else ())
+        return effective_objectives(TIER.of(self._meta.view.topology()), record.value.objectives if record else ())
 
     async def apply(self, objectives: tuple[Objective, ...], *, by: str, dry_run: bool) -> Difference:
         """Replaces all applied objectives. Raises NotFound for an unknown bucket, Conflict, or proposal errors."""
@@ -60,7 +60,8 @@ class Catalogue:
         record, tier = await self._records.find(_RECORD_NAME), TIER.of(self._meta.view.topology())
         old = record.value.objectives if record else ()
         before, after = (
-            {objective.name: objective for objective in in_force(tier, applied)} for applied in (old, objectives)
+            {objective.name: objective for objective in effective_objectives(tier, applied)}
+            for applied in (old, objectives)
         )
         difference = Difference(
             added=tuple(objective for name, objective in after.items() if name not in before),

@@ -89,7 +89,7 @@ class Collector:
         news = self._gather(node_name(topology, self._node))
         if news:
             changes.notify()
-        self.meter.follow(self._catalogue.known())
+        self.meter.set_objectives(self._catalogue.read_local())
         if self._batch and self._is_due(len(topology.nodes)):
             await self._spool.seal(self._batch.cells())
             self._batch, self._sealed_at = Batch(), self._clock.monotonic()
@@ -102,7 +102,7 @@ class Collector:
     def begin(self) -> None:
         """Tells the meter the objectives before the first request."""
         if self._view.topology_or_none() is not None:
-            self.meter.follow(self._catalogue.known())
+            self.meter.set_objectives(self._catalogue.read_local())
 
     async def close(self) -> None:
         """Saves the last counts for the next start. Call it once no request is served and `work` has ended."""
@@ -145,7 +145,9 @@ class Collector:
             return True
         # Unsent batches mean that the control group is unreachable, so closing early would only add files.
         hurry = age >= burning_seconds(nodes) and not self._spool
-        return hurry and self._batch.burns({objective.series: objective.allowed for objective in self.meter.objectives})
+        return hurry and self._batch.misses_target(
+            {objective.series: objective.error_budget for objective in self.meter.objectives}
+        )
 
 
 class Sender:

@@ -13,7 +13,7 @@ from dwd.base.slo.objectives import Indicator, Unit
 from dwd.features.slo.catalogue import Catalogue
 from dwd.features.slo.collector import TICK_SECONDS, burning_seconds
 from dwd.features.slo.core.budgets import WINDOWS
-from dwd.features.slo.core.burns import FAST, breach
+from dwd.features.slo.core.burns import FAST, describe_breach
 from dwd.features.slo.reader import SloReader
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.slo_counters.commands import MINUTE, AddTallies, Dimension, TallyCause, TallyCell, TallySum
@@ -36,7 +36,7 @@ async def count_drill(
     if meta.version(CONTROL_GROUP) < VERSION:
         return
     start, cells = clock.unix_ms() // 1000 // MINUTE * MINUTE, []
-    for objective in Catalogue(meta, clock).known():
+    for objective in Catalogue(meta, clock).read_local():
         if (figure := figures.get(objective.indicator)) is not None:
             bad = int(figure.seconds is None or figure.seconds > (objective.bound_seconds or figure.objective_seconds))
             cause = TallyCause(dimension=Dimension.CODE, name=scenario, bad=bad)
@@ -65,7 +65,7 @@ class LatencyCheck:
         self._meta, self._reader, self._began = meta, SloReader(meta, clock), began_unix_ms // 1000
         self._earlier: dict[str, TallySum] = {}
 
-    async def slowed(self) -> str:
+    async def describe_slowdown(self) -> str:
         """Describes a latency objective that burns its budget too fast, or returns ""."""
         start = self._began // MINUTE * MINUTE
         mixed = (1 + int(self._began - start + TICK_SECONDS) // MINUTE) * MINUTE
@@ -76,4 +76,4 @@ class LatencyCheck:
                 earlier = self._earlier.setdefault(burn.objective.series, burn.since)
                 added = TallySum(total=burn.since.total - earlier.total, bad=burn.since.bad - earlier.bad)
                 burns.append(replace(burn, since=added))
-        return breach(burn for burn in burns if burn.objective.indicator is Indicator.LATENCY)
+        return describe_breach(burn for burn in burns if burn.objective.indicator is Indicator.LATENCY)

@@ -35,7 +35,7 @@ class ObjectiveHandler(Handler[ObjectiveEntry]):
     model, read_method = ObjectiveEntry, "Slos/ListObjectives"
 
     async def read(self) -> dict[str, ObjectiveEntry]:
-        objectives = Catalogue(self.context.meta, self.context.clock).known()
+        objectives = Catalogue(self.context.meta, self.context.clock).read_local()
         entries = {
             objective.name: ObjectiveEntry.model_validate(objective, from_attributes=True)
             for objective in objectives

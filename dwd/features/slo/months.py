@@ -15,7 +15,7 @@ from dwd.base.slo.objectives import Objective
 from dwd.features.alerting.wiring import alert_service
 from dwd.features.context import FeatureContext
 from dwd.features.slo.collector import QUIET_SECONDS
-from dwd.features.slo.core.periods import Period, calendar_month, month_at, month_named, shifted
+from dwd.features.slo.core.periods import Period, add_months, calendar_month, month_at, parse_month
 from dwd.features.slo.core.report import NO_DATA, Report, verdict_of
 from dwd.features.slo.reader import SloReader
 from dwd.meta import events
@@ -24,7 +24,7 @@ from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords
 from dwd.meta.core.control.slo_counters.commands import QUARTER
 from dwd.meta.core.control.slo_counters.table import QUARTERS_MAX, VERSION
-from dwd.meta.records import Records, each_row
+from dwd.meta.records import Records, iter_record_rows
 from dwd.runtime import lazy
 from dwd.runtime.worker import Progress
 
@@ -43,7 +43,7 @@ class MonthlyReports:
 
     async def names(self) -> list[str]:
         """Returns the months whose reports are stored, oldest first."""
-        rows = each_row(self._reader.read, ListRecords(prefix=f"{_KIND}/"))
+        rows = iter_record_rows(self._reader.read, ListRecords(prefix=f"{_KIND}/"))
         return [row.path.removeprefix(f"{_KIND}/") async for row in rows]
 
     async def stored(self, month: str) -> tuple[Report | None, int]:
@@ -56,7 +56,7 @@ class MonthlyReports:
     async def report(self, name: str) -> Report:
         """Returns a month's stored report, or builds it from the counts. Raises InvalidArgument or NotFound."""
         now = self._reader.now
-        month = month_named(name, now, self._reader.zone)
+        month = parse_month(name, now, self._reader.zone)
         stored, _ = await self.stored(month)
         if stored is not None and stored.period.end <= now:  # else a clock that was ahead has stored it
             return stored
@@ -64,20 +64,20 @@ class MonthlyReports:
         if not now - QUARTERS_MAX * QUARTER <= period.start <= now:
             hint = "run `dwctl slo report --list` to see the stored reports"
             raise NotFound("slo.no_report", f"no report or data exists for {month}", hint=hint)
-        return await self.made(self._reader.catalogue.known(), period)
+        return await self.build_report(self._reader.catalogue.read_local(), period)
 
     async def period(self, month: str) -> Period:
-        before, _ = await self.stored(shifted(month, -1))
+        before, _ = await self.stored(add_months(month, -1))
         return calendar_month(month, self._reader.zone, start=before.period.end if before else None)
 
-    async def made(self, objectives: Sequence[Objective], period: Period) -> Report:
+    async def build_report(self, objectives: Sequence[Objective], period: Period) -> Report:
         reader, cluster = self._reader, self._meta.view.topology().cluster
         return Report(
             cluster=cluster.name if cluster else "",
             period=period,
             made=reader.now,
             explanations=tuple(
-                [await reader.explain(status, period) for status in await reader.standings(objectives, period)]
+                [await reader.explain(status, period) for status in await reader.read_statuses(objectives, period)]
             ),
             maintenance=reader.maintenance(period),
         )
@@ -101,7 +101,7 @@ class ReportWorker:
         if self._meta.leads(CONTROL_GROUP) and self._meta.version(CONTROL_GROUP) >= VERSION:
             running = month_at(self._reader.now - GRACE_SECONDS, self._reader.zone)
             for back in (2, 1):  # the cluster may have been off for a month
-                await self._close(shifted(running, -back), amending=back == 1)
+                await self._close(add_months(running, -back), amending=back == 1)
         return Progress.IDLE
 
     async def _close(self, month: str, *, amending: bool) -> None:
@@ -126,20 +126,20 @@ class ReportWorker:
         await self._records.put(month, replace(report, sent=True), expected=revision)
 
     async def _build_first_edition(self, month: str) -> Report | None:
-        objectives, period = self._reader.catalogue.known(), await self._months.period(month)
-        if all(verdict_of(status) == NO_DATA for status in await self._reader.standings(objectives, period)):
+        objectives, period = self._reader.catalogue.read_local(), await self._months.period(month)
+        if all(verdict_of(status) == NO_DATA for status in await self._reader.read_statuses(objectives, period)):
             return None
-        return replace(await self._months.made(objectives, period), edition=1)
+        return replace(await self._months.build_report(objectives, period), edition=1)
 
     async def _amend(self, old: Report) -> Report | None:
         """Returns the report with late counts added, or None. It is resent only if bad counts or a verdict changed."""
         objectives = [status.objective for status in old.standings]
-        pairs = list(zip(old.standings, await self._reader.standings(objectives, old.period), strict=True))
+        pairs = list(zip(old.standings, await self._reader.read_statuses(objectives, old.period), strict=True))
         gains = [now.counts.total - then.counts.total for then, now in pairs]
         if min(gains) < 0 or not any(gains):  # less means that control has forgotten counts
             return None
         same = all((then.counts.bad, verdict_of(then)) == (now.counts.bad, verdict_of(now)) for then, now in pairs)
-        rebuilt = await self._months.made(objectives, old.period)
+        rebuilt = await self._months.build_report(objectives, old.period)
         return replace(rebuilt, edition=old.edition + (not same), sent=old.sent and same)
 
 

@@ -16,8 +16,15 @@ from dwd.features.slo.collector import QUIET_SECONDS
 from dwd.features.slo.core.budgets import BudgetStatus, budget_status, spans_of
 from dwd.features.slo.core.burns import Burn
 from dwd.features.slo.core.burns import spans_of as spans_around
-from dwd.features.slo.core.explanation import CONSUMERS_MAX, EVENT_SECONDS, Episode, Explanation, explained, with_event
-from dwd.features.slo.core.periods import ROLLING, Exclusion, Period, rolling
+from dwd.features.slo.core.explanation import (
+    CONSUMERS_MAX,
+    EVENT_SECONDS,
+    Episode,
+    Explanation,
+    explain_budget,
+    with_event,
+)
+from dwd.features.slo.core.periods import ROLLING, Exclusion, Period, rolling_period
 from dwd.features.slo.core.slo_settings import TIME_ZONE
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import ListEvents, Severity
@@ -56,21 +63,21 @@ class SloReader:
     def zone(self) -> str:
         return TIME_ZONE.of(self._meta.view.topology())
 
-    def rolling(self) -> Period:
-        return rolling(self.now, self.zone)
+    def rolling_period(self) -> Period:
+        return rolling_period(self.now, self.zone)
 
     async def current(self) -> tuple[BudgetStatus, ...]:
         """Returns the status of each active objective over the last 30 days."""
-        return await self.standings(self.catalogue.known(), self.rolling())
+        return await self.read_statuses(self.catalogue.read_local(), self.rolling_period())
 
     async def burns(self, since: int, skipped: int = 0) -> tuple[Burn, ...]:
         """Returns the request-based objectives' counts before and after `since` (see `core.burns.spans_of`)."""
-        objectives = [slo for slo in self.catalogue.known() if slo.unit is Unit.REQUESTS]
+        objectives = [slo for slo in self.catalogue.read_local() if slo.unit is Unit.REQUESTS]
         query = SumTallies(series=tuple(slo.series for slo in objectives), spans=spans_around(since, self.now, skipped))
         pairs = zip(objectives, (await self.read(query)).series, strict=True)
         return tuple(Burn(objective=slo, before=series.sums[0], since=series.sums[1]) for slo, series in pairs)
 
-    async def standings(self, objectives: Sequence[Objective], period: Period) -> tuple[BudgetStatus, ...]:
+    async def read_statuses(self, objectives: Sequence[Objective], period: Period) -> tuple[BudgetStatus, ...]:
         now = self._now_in(period)
         answer = await self.read(
             SumTallies(series=tuple(slo.series for slo in objectives), spans=spans_of(period, now))
@@ -90,7 +97,7 @@ class SloReader:
 
     async def explain(self, one: BudgetStatus, period: Period) -> Explanation:
         query = ListTallies(series=one.objective.series, start=period.start, end=period.end, causes=CONSUMERS_MAX)
-        result = explained(one, await self.read(query), period, self.now)
+        result = explain_budget(one, await self.read(query), period, self.now)
         return replace(result, episodes=tuple([await self._attach_event(episode) for episode in result.episodes]))
 
     def maintenance(self, period: Period) -> tuple[Exclusion, ...]:
@@ -112,7 +119,7 @@ class SloReader:
         return min(self.now, period.end - 1) if period.name == ROLLING else self.now
 
     def _windows(self) -> dict[str, Exclusion]:
-        return next((record.value.windows for record in self._log.known(self._meta.view)), {})
+        return next((record.value.windows for record in self._log.read_local(self._meta.view)), {})
 
     async def _attach_event(self, episode: Episode) -> Episode:
         since_ms = (episode.start - EVENT_SECONDS) * 1000

@@ -15,27 +15,27 @@ from dwd.base.units import counted, first_few, format_duration, percent_down
 from dwd.features.alerting.channels.core.notification import Action, Attachment, Notification
 from dwd.features.alerting.core.rule import Severity
 from dwd.features.alerting.engine.core.outbox import REPORT_BYTES_MAX
-from dwd.features.slo.core.budgets import BudgetStatus, below_target, unmeasured
+from dwd.features.slo.core.budgets import BudgetStatus, describe_below_target, describe_unmeasured
 from dwd.features.slo.core.explanation import Consumer, Explanation
 from dwd.features.slo.core.periods import Period
 from dwd.features.slo.core.report import MET, MISSED, NO_DATA, Report, verdict_of
 
 
-def rendered(report: Report, form: str) -> bytes:
+def render_report(report: Report, form: str) -> bytes:
     """Returns the report as a file. It takes a while, so call it off the event loop. Raises InvalidArgument."""
     if form == "pdf":
         from dwd.base.reports.pdf_form import as_pdf  # noqa: PLC0415 - an idle daemon does not load reportlab
 
-        return as_pdf(sheet_of(report))
+        return as_pdf(lay_out_slo_report(report))
     if form not in {"markdown", "html"}:
         raise InvalidArgument("slo.format", f"unknown format {form[:16]!r}", hint="use one of: markdown, html, pdf")
-    return (as_html if form == "html" else as_markdown)(sheet_of(report))
+    return (as_html if form == "html" else as_markdown)(lay_out_slo_report(report))
 
 
 async def message_of(report: Report) -> Notification:
     """Returns the report as a message. Its dedup key names the month and the edition."""
-    month, text = report.period.name, digest(report)
-    pdf = await asyncio.to_thread(rendered, report, "pdf")
+    month, text = report.period.name, format_message_text(report)
+    pdf = await asyncio.to_thread(render_report, report, "pdf")
     attachment = Attachment(name=f"slo-{month}.pdf", media_type="application/pdf", content=pdf)
     key = f"slo-report-{month}-{report.edition}"
     return Notification(
@@ -65,12 +65,12 @@ def summary(report: Report) -> str:
             if missed
             else "none exceeded the error budget."
         )
-        + f" {below_target(standings)}".rstrip()
-        + f" {unmeasured(standings)}".rstrip()
+        + f" {describe_below_target(standings)}".rstrip()
+        + f" {describe_unmeasured(standings)}".rstrip()
     )
 
 
-def digest(report: Report) -> str:
+def format_message_text(report: Report) -> str:
     """Returns the summary and a line for each objective that has data, as the text of a message."""
     lines = [summary(report), ""]
     for status in report.standings:
@@ -80,14 +80,14 @@ def digest(report: Report) -> str:
     return "\n".join(lines)
 
 
-def sheet_of(report: Report) -> Sheet:
+def lay_out_slo_report(report: Report) -> Sheet:
     period, standings = report.period, report.standings
     sections = (
         Section(
             "Objectives",
             (20, 9, 10, 13, 21, 11),
             ("objective", "target", "attained", "budget left", "bad", "verdict", "budget used"),
-            [(*_format_figures(entry), report.worded(verdict_of(entry))) for entry in standings],
+            [(*_format_figures(entry), report.format_verdict(verdict_of(entry))) for entry in standings],
             [Bar(1 - max(0.0, _get_budget_left(entry)), verdict_of(entry)) for entry in standings],
         ),
         Section(
@@ -126,7 +126,7 @@ def sheet_of(report: Report) -> Sheet:
             "Objective definitions",
             (20, 80),
             (),
-            [(entry.objective.name, entry.objective.promise) for entry in standings],
+            [(entry.objective.name, entry.objective.description) for entry in standings],
         ),
     )
     return Sheet(title=report.title, verdict=report.verdict, summary=summary(report), sections=sections)
@@ -190,7 +190,7 @@ def _render_days(report: Report) -> Section:
     days = list(dropwhile(lambda day: not day.total, worst.days))
     rows = [
         (
-            f"{report.period.local(day.start):%Y-%m-%d}",
+            f"{report.period.local_time(day.start):%Y-%m-%d}",
             *(
                 (_format_attained(day.bad, day.total), _format_bad(standing, day.bad, day.total))
                 if day.total
@@ -199,9 +199,11 @@ def _render_days(report: Report) -> Section:
         )
         for day in days
     ]
-    bars = [Bar(day.bad / most, MISSED if day.bad > day.total * standing.objective.allowed else MET) for day in days]
+    bars = [
+        Bar(day.bad / most, MISSED if day.bad > day.total * standing.objective.error_budget else MET) for day in days
+    ]
     return Section(f"Daily breakdown: {standing.objective.name}", (20, 14, 24), ("day", "attained", "bad"), rows, bars)
 
 
 def _format_time(period: Period, unix_seconds: int) -> str:
-    return f"{period.local(unix_seconds):%Y-%m-%d %H:%M}"
+    return f"{period.local_time(unix_seconds):%Y-%m-%d %H:%M}"

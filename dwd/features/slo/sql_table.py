@@ -42,7 +42,7 @@ def _to_row(status: BudgetStatus) -> Row:
         "name": objective.name,
         "indicator": str(objective.indicator),
         "bucket": objective.bucket or None,
-        "promise": objective.promise,
+        "promise": objective.description,
         "state": status.state,
         "target": objective.target,
         "attained": status.attained,

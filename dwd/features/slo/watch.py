@@ -78,7 +78,7 @@ class BudgetWatch:
             return Progress.IDLE
         leads = self._meta.leads(CONTROL_GROUP)
         try:
-            standings = await self._reader.current() if leads or self._admission.binds else ()
+            standings = await self._reader.current() if leads or self._admission.is_enabled else ()
         except BaseException:
             self._exported = ()  # stale values must not be exported as current
             raise
@@ -89,13 +89,13 @@ class BudgetWatch:
         return Progress.IDLE
 
     @contextmanager
-    def exported(self, spool: Spool) -> Iterator[None]:
+    def export_gauges(self, spool: Spool) -> Iterator[None]:
         """Exports the gauges while the context is open."""
         with ExitStack() as stack:
             for instrument, pick in _FIGURES.items():
                 stack.callback(instrument.watch(partial(self._read_figures, pick)))
             stack.callback(_BURN.watch(partial(self._read_rates, "window", lambda status: status.burn)))
-            stack.callback(_SUSTAINED.watch(partial(self._read_rates, "pair", lambda status: status.sustained)))
+            stack.callback(_SUSTAINED.watch(partial(self._read_rates, "pair", lambda status: status.sustained_rates)))
             stack.callback(_UNSENT.watch(lambda: max(0, self._reader.now - (spool.since or self._reader.now))))
             yield
 

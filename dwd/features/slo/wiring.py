@@ -29,20 +29,22 @@ async def start(context: FeatureContext) -> None:
         clock=clock,
         spool=spool,
         meter=context.get(S3Server).meter,
-        sample=Samplers(meta=meta, host=host, clock=clock, blocks=walker.counting, lag=lag, uncounted=walker.uncounted),
+        sample=Samplers(
+            meta=meta, host=host, clock=clock, blocks=walker.sum_counts, lag=lag, uncounted=walker.list_uncounted_shards
+        ),
         maintenance=lambda: exclusions(meta.view).values(),
         on_sealed=partial(workers.wake, Sender.name),
         quiet_at=lambda: workers.quiet.confirmed_at,
     )
     collector.begin()
-    workers.quiet.require(lambda: not collector.meter.has_counts())
+    workers.quiet.add_condition(lambda: not collector.meter.has_counts())
     sender = Sender(meta=meta, clock=clock, spool=spool, led=lambda: bool(host.leader_node(CONTROL_GROUP)))
     watch = BudgetWatch(
         meta=meta, clock=clock, maintenance=partial(exclusions, meta.view), hold=partial(_hold_moves, context)
     )
     context.get(JobRunner).admission = Admission(meta, clock).blocker_of_job
     context.stack.push_async_callback(collector.close)
-    context.stack.enter_context(watch.exported(spool))
+    context.stack.enter_context(watch.export_gauges(spool))
     for worker in (sender, collector, watch):
         workers.add(worker)
         context.stack.push_async_callback(workers.remove, worker.name)

@@ -45,7 +45,7 @@ FEATURE = Feature(
         DOCTOR_CHECKS.add("dwd.features.sql.doctor:CHECKS"),
         MACHINE_FACTS.add("dwd.features.sql.wiring:add_sandbox", when=lambda context: BUILT in context.components),
         LISTENERS.add(
-            "dwd.features.sql.postgres.wiring:serving_postgres", when=lambda context: context.get(Postgres).enabled
+            "dwd.features.sql.postgres.wiring:serve_postgres", when=lambda context: context.get(Postgres).enabled
         ),
     ),
     audited_fields="comment format pattern",

@@ -38,7 +38,7 @@ class Requester:
     accesses: dict[tuple[str, ...], Callable[[], Awaitable[object]]] | None = None
     """Callbacks that reauthorize each access of the query. An API that retains results collects them here."""
 
-    def remember(self, name: tuple[str, ...], judge: Callable[[], Awaitable[object]]) -> None:
+    def register_access(self, name: tuple[str, ...], judge: Callable[[], Awaitable[object]]) -> None:
         """Stores the callback `judge` that reauthorizes an access, if `accesses` is being collected."""
         if self.accesses is not None:
             self.accesses[name] = judge

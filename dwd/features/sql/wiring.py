@@ -84,9 +84,9 @@ def query_service(context: FeatureContext) -> QueryService:
 
     async def sources(requester: Requester) -> Sources:
         _ = await SQL_TABLES.in_use(context)  # loads them off the event loop
-        visible = await views.visible(requester, partial(covers, scope_of_caller(meta.view, requester.request)))
+        visible = await views.list_visible(requester, partial(covers, scope_of_caller(meta.view, requester.request)))
         tables = SystemTables(context, throttle, requester)
-        denied = (*tables.unreadable(), *await views.unreadable(requester, visible))
+        denied = (*tables.list_unreadable(), *await views.list_unreadable(requester, visible))
         user = requester.caller.user or requester.request.who
         return Sources(
             catalogue=Catalogue(tables=tables.tables, views=visible, user=user, unreadable=denied),

@@ -19,12 +19,12 @@ WORKING = frozenset({Phase.CANARY, Phase.ROLLING, Phase.ROLLING_BACK})
 REASON_CHARACTERS_MAX = 600
 
 
-async def held(context: UpgradeContext, job: RunningJob) -> Upgrade:
+async def load_owned_upgrade(context: UpgradeContext, job: RunningJob) -> Upgrade:
     """Returns the job's upgrade. Raises Conflict if another job has taken it over, or if it has stopped."""
     upgrade = await context.store.require_newest()
     require_held_by(upgrade, job.id)
     if upgrade.phase is Phase.STOPPED:
-        raise stopped(upgrade)
+        raise stopped_error(upgrade)
     return upgrade
 
 
@@ -34,7 +34,7 @@ def require_held_by(upgrade: Upgrade, job: int) -> None:
         raise Conflict("upgrade.taken_over", message, hint="see `dwctl upgrade status`")
 
 
-async def keep(context: UpgradeContext, job: RunningJob, changed: Upgrade) -> Upgrade:
+async def save_upgrade(context: UpgradeContext, job: RunningJob, changed: Upgrade) -> Upgrade:
     """Stores the job's changes to the upgrade that it owns."""
 
     def change(old: Upgrade) -> Upgrade:
@@ -46,10 +46,10 @@ async def keep(context: UpgradeContext, job: RunningJob, changed: Upgrade) -> Up
 
 async def stop(context: UpgradeContext, job: RunningJob, upgrade: Upgrade, reason: str) -> DwError:
     """Stops the upgrade, and returns the job's error. A failed node keeps its restart notices until they expire."""
-    return stopped(await keep(context, job, replace(upgrade, phase=Phase.STOPPED, reason=reason)))
+    return stopped_error(await save_upgrade(context, job, replace(upgrade, phase=Phase.STOPPED, reason=reason)))
 
 
-def stopped(upgrade: Upgrade) -> DwError:
+def stopped_error(upgrade: Upgrade) -> DwError:
     what, command = ("rollback", "rollback --force") if upgrade.going_back else ("upgrade", "rollback")
     hint = f"fix the cause and run `dwctl upgrade resume`, or run `dwctl upgrade {command}`"
     return Conflict("upgrade.stopped", f"the {what} has stopped: {upgrade.reason}", hint=hint)
@@ -62,12 +62,12 @@ async def roll_back(context: UpgradeContext, job: RunningJob, upgrade: Upgrade, 
     rollout = Rollout(context, job, upgrade, back=True, forced=forced)
     if trouble := await rollout.run():
         raise await stop(context, job, upgrade, trouble.reason)
-    await node_upgrader.withdraw(context, job)
-    return await keep(context, job, replace(upgrade, phase=Phase.ROLLED_BACK, straggler=rollout.straggler))
+    await node_upgrader.withdraw_restart_notices(context, job)
+    return await save_upgrade(context, job, replace(upgrade, phase=Phase.ROLLED_BACK, straggler=rollout.straggler))
 
 
 @asynccontextmanager
-async def stopping_on_error(context: UpgradeContext, job: RunningJob) -> AsyncIterator[None]:
+async def stop_on_error(context: UpgradeContext, job: RunningJob) -> AsyncIterator[None]:
     """Stops the upgrade when an error ends its job, so that the record shows the reason."""
     try:
         yield
@@ -77,9 +77,9 @@ async def stopping_on_error(context: UpgradeContext, job: RunningJob) -> AsyncIt
         raise
 
 
-async def cancelled(context: UpgradeContext, job: RunningJob) -> None:
+async def handle_cancellation(context: UpgradeContext, job: RunningJob) -> None:
     """Leaves each node on its current release, and returns all nodes to service."""
-    await node_upgrader.withdraw(context, job, own=True)
+    await node_upgrader.withdraw_restart_notices(context, job, own=True)
     await _stop_if_held(context, job, f"job {job_name(job.id)} was cancelled")
 
 

@@ -8,7 +8,7 @@ from functools import partial
 from dwd.base.ids import NodeId
 from dwd.base.policy import Goal
 from dwd.cluster.failover.core.preflight import preflight
-from dwd.cluster.failover.core.successors import moves_away
+from dwd.cluster.failover.core.successors import plan_failover_moves
 from dwd.cluster.failover.leader_handover import LeaderHandover
 from dwd.cluster.survival.assessor import Assessor
 from dwd.features.slo.core.burns import Burn
@@ -53,7 +53,9 @@ class LiveCluster:
         return verdict.blockers if forced else (*verdict.blockers, *verdict.refusals)
 
     async def hand_over(self, job: RunningJob, going: Collection[NodeId]) -> None:
-        await self._handing.attempt(job, lambda groups: moves_away(groups, going, self._handing.takers()))
+        await self._handing.try_transfers(
+            job, lambda groups: plan_failover_moves(groups, going, self._handing.get_eligible_nodes())
+        )
 
     async def served(self, seconds: int) -> tuple[Served, ...]:
         query = partial(Query, window_seconds=seconds, by=(NODE, _OPERATION))

@@ -37,9 +37,9 @@ class UpgradeContext:
     async def live_job(self, job: int) -> JobRow | None:
         """Returns the job unless it is over. The answer is linearizable."""
         row = (await self.meta.read(GetJob(job=JobId(job)), deadline=self.deadline())).job
-        return None if row is None or row.over else row
+        return None if row is None or row.is_finished else row
 
-    async def last_release(self, series: str, method: Method) -> str:
+    async def find_rollback_release(self, series: str, method: Method) -> str:
         """Returns the rollback target for nodes switched by hand: the latest installed, or else recorded, release."""
         known = [Release.parse(f"{series}.0")]
         if (last := await self.store.newest()) is not None:
@@ -50,7 +50,7 @@ class UpgradeContext:
                 installed = [release for release in installation.installed if release.series == series]
         return str(max(installed or [release for release in known if release.series == series]))
 
-    def sequence(self, method: Method, *, back: bool) -> Sequence[str] | None:
+    def get_required_order(self, method: Method, *, back: bool) -> Sequence[str] | None:
         """Returns the names of all nodes in the only order that the method allows, or None where any will do."""
         rows = self.switcher(method).sequence(self.meta.view.topology().nodes, back=back)
         return None if rows is None else [row.name for row in rows]

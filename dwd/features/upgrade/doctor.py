@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dwd.base.frozen import frozen
 from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check, warning
-from dwd.features.diagnosis.core.checks.nodes import nodes_by_value
+from dwd.features.diagnosis.core.checks.nodes import describe_differences
 from dwd.features.diagnosis.core.facts import Facts, Source
 from dwd.features.upgrade.core.status import Waits
 from dwd.features.upgrade.progress import upgrade_progress
@@ -39,7 +39,7 @@ async def _gather(context: FeatureContext) -> Upgrade | None:
     Source.STATUS,
 )
 def version_mix(facts: Facts) -> Iterator[DoctorFinding]:
-    spread = nodes_by_value({node.name: node.version for node in facts.nodes if node.version})
+    spread = describe_differences({node.name: node.version for node in facts.nodes if node.version})
     if spread:
         yield (advice if facts.of_features.get(SOURCE) else warning)("cluster", spread, "dwctl upgrade status")
 

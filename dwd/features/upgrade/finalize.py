@@ -26,7 +26,12 @@ from dwd.features.upgrade.abort import REASON_CHARACTERS_MAX, require_held_by
 from dwd.features.upgrade.context import UpgradeContext
 from dwd.features.upgrade.core.arguments import bad_arguments
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, Phase, Upgrade, UpgradeSpec, choose_defaults_version
-from dwd.features.upgrade.migrations.engine import LOOK_SECONDS, ROWS_PER_SECOND, MigrationEngine, estimate
+from dwd.features.upgrade.migrations.engine import (
+    LOOK_SECONDS,
+    ROWS_PER_SECOND,
+    MigrationEngine,
+    estimate_migration_seconds,
+)
 from dwd.features.upgrade.migrations.status import MigrationStatus, State
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.meta.core.fencing import FENCED
@@ -83,7 +88,9 @@ class FinalizeKind:
                 *(f"no rollback is possible after this: {reason}" for reason in irreversible),
                 *(("forced: the migrations are not tested on copies first",) if force and rows else ()),
             ),
-            estimates=(f"{counted(rows, 'row', commas=True)}, about {format_duration(estimate(rows, pace))}",)
+            estimates=(
+                f"{counted(rows, 'row', commas=True)}, about {format_duration(estimate_migration_seconds(rows, pace))}",
+            )
             if rows
             else (),
             total=rows,
@@ -100,7 +107,7 @@ class FinalizeKind:
                 hint="run the command again to review the new plan",
             )
         if job.step_name == REHEARSE:
-            if faults := (await self._engine.rehearse(job, rows_per_second=pace)).faults:
+            if faults := (await self._engine.dry_run(job, rows_per_second=pace)).faults:
                 hint = "the dry run changed nothing; run `dwctl upgrade migrations --dry-run` to list all problems"
                 raise SafetyRefused("migration.rehearsal_failed", faults[0], hint=hint)
             return
@@ -116,7 +123,7 @@ class FinalizeKind:
                     await job.control(ChangeSettings(edits=edits, by=FINALIZE, reason=reason))
                 await self._engine.activate(job, by=by)
             else:
-                await self._engine.walk(job, by=by, rows_per_second=pace)
+                await self._engine.migrate_rows(job, by=by, rows_per_second=pace)
         except DwError as error:
             if not error.retryable and error.code != FENCED:
                 await self._set_phase(job, Phase.FINALIZING, error.message)
@@ -203,7 +210,7 @@ class FinalizeKind:
     async def _record_manual_upgrade(self, job: RunningJob, series: str, by: str) -> None:
         """Records a manual upgrade from `series`, before the active version rises."""
         order = UpgradeSpec(target=str(THIS), method=self._context.method)
-        source = await self._context.last_release(series, order.method)
+        source = await self._context.find_rollback_release(series, order.method)
         upgrade = Upgrade(number=0, order=order, source=source, phase=Phase.FINALIZING, by=by, soaked=NO_CANARY)
         await self._store.open(job, upgrade)
 

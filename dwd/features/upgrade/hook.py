@@ -25,9 +25,9 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Unavailable
 from dwd.base.releases import Release
 from dwd.base.units import KIB
-from dwd.features.upgrade.ports import SWITCH_VALID_SECONDS, Confirm, unconditionally
+from dwd.features.upgrade.ports import SWITCH_VALID_SECONDS, Confirm, confirm_always
 from dwd.meta.core.control.rows import NodeRow
-from dwd.runtime.processes import ended
+from dwd.runtime.processes import wait_for_exit
 
 RUN_SECONDS = 300.0
 _INHERITED_VARIABLES = ("PATH", "HOME", "LANG", "USER")
@@ -53,7 +53,7 @@ class HookSwitcher:
     async def examine(self, node: NodeRow, release: Release) -> None:
         """Returns None, because the release is unavailable until the hook installs it."""
 
-    async def switch(self, node: NodeRow, release: Release, confirm: Confirm = unconditionally) -> None:
+    async def switch(self, node: NodeRow, release: Release, confirm: Confirm = confirm_always) -> None:
         """Runs the hook. Its output goes only to this node's log, because every operator can read failure reasons."""
         host = node.addresses.grpc.rpartition(":")[0].strip("[]")
         if not (_SAFE_ARGUMENT.fullmatch(node.name) and _SAFE_ARGUMENT.fullmatch(host)):
@@ -89,11 +89,11 @@ class HookSwitcher:
             )
             try:
                 async with asyncio.timeout(self._seconds):
-                    code = await ended(child)
+                    code = await wait_for_exit(child)
             except TimeoutError:
                 with suppress(ProcessLookupError):
                     os.killpg(child.pid, signal.SIGKILL)
-                await ended(child)
+                await wait_for_exit(child)
                 raise
             out.seek(max(0, out.tell() - KIB))
             return code, out.read(KIB).decode(errors="replace").strip()

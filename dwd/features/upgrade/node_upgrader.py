@@ -28,9 +28,14 @@ from dwd.base.installation import Installation
 from dwd.base.releases import Release
 from dwd.base.units import first_few, format_duration
 from dwd.features.upgrade.context import UpgradeContext
-from dwd.features.upgrade.core.snapshot import ClusterSnapshot, NodeSnapshot, not_caught_up, not_redundant
+from dwd.features.upgrade.core.snapshot import (
+    ClusterSnapshot,
+    NodeSnapshot,
+    explain_not_caught_up,
+    explain_pending_repair,
+)
 from dwd.features.upgrade.core.values import Method, NodeUpgrade, Stage, Upgrade
-from dwd.meta.core.absences import AbsenceKind, Notice, absences, announcement
+from dwd.meta.core.absences import AbsenceKind, Notice, absence_command, absences
 from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.fencing import FENCED
 from dwd.meta.jobs.kinds import LeaseLost, RunningJob
@@ -100,11 +105,11 @@ class NodeUpgrader:
         self._waiting: dict[tuple[str, Stage], _Waiting] = {}
         self.release = upgrade.source if back else upgrade.order.target
 
-    async def passages(self) -> dict[str, NodeUpgrade]:
+    async def read_node_upgrades(self) -> dict[str, NodeUpgrade]:
         """Returns the node upgrades in this direction, keyed by node name."""
         return {
             progress.node: progress
-            for progress in await self._context.store.passages(self._upgrade.number)
+            for progress in await self._context.store.list_node_upgrades(self._upgrade.number)
             if progress.back == self._back
         }
 
@@ -118,7 +123,7 @@ class NodeUpgrader:
                 node=node.name,
                 release=self.release,
                 back=self._back,
-                stage=Stage.LEAVING if node.answers and node.release != self.release else Stage.SWITCHING,
+                stage=Stage.LEAVING if node.is_responding and node.release != self.release else Stage.SWITCHING,
                 began_unix_ms=now_ms,
                 stage_unix_ms=now_ms,
                 switched_unix_ms=installation.switched_unix_ms if installation else None,
@@ -146,7 +151,7 @@ class NodeUpgrader:
     async def fail(self, passage: NodeUpgrade, reason: str) -> NodeUpgrade:
         return await self._enter(passage, Stage.FAILED, reason)
 
-    async def later_fault(self, passage: NodeUpgrade, node: NodeSnapshot) -> str:
+    async def describe_later_crash(self, passage: NodeUpgrade, node: NodeSnapshot) -> str:
         """Describes how an upgraded node has crashed on its new release, or returns an empty string."""
         now_ms = self._clock.unix_ms()
         if node.child_failure and node.child_failure_age_seconds * 1000 <= now_ms - passage.began_unix_ms:
@@ -157,7 +162,7 @@ class NodeUpgrader:
     async def _hand_off_nodes(self, passages: Sequence[NodeUpgrade], snapshot: ClusterSnapshot) -> list[NodeUpgrade]:
         names = [passage.node for passage in passages if passage.stage is Stage.LEAVING]
         going = [snapshot.nodes[name].row.node for name in names]
-        await announce(self._context, self._job, going, self.release)
+        await publish_restart_notices(self._context, self._job, going, self.release)
         if len(snapshot.nodes) > 1:
             leave_deadline = self._clock.monotonic() + self._upgrade.order.leave_seconds
             await self._job.report(blocker=f"leaders and clients to move off {first_few(names)}")
@@ -236,11 +241,11 @@ class NodeUpgrader:
     def _find_blocker(self, passage: NodeUpgrade, snapshot: ClusterSnapshot, waiting: _Waiting) -> str:
         if passage.stage is Stage.HEALING:
             self._note_progress(waiting, snapshot.short)
-            return not_redundant(snapshot, passage.short_before) if self._heals else ""
+            return explain_pending_repair(snapshot, passage.short_before) if self._heals else ""
         node = snapshot.nodes[passage.node]
         waiting.marks = snapshot.commits() | waiting.marks
         self._note_progress(waiting, _count_entries_left(node, waiting.marks))
-        return not_caught_up(snapshot, node, waiting.marks)
+        return explain_not_caught_up(snapshot, node, waiting.marks)
 
     async def _enter_next_stage(self, passage: NodeUpgrade, snapshot: ClusterSnapshot) -> NodeUpgrade:
         node = snapshot.nodes[passage.node]
@@ -251,7 +256,7 @@ class NodeUpgrader:
             )
             return await self._enter(passage, Stage.CATCHING_UP)
         if passage.stage is Stage.CATCHING_UP:
-            await withdraw(self._context, self._job, node=node.row.node)
+            await withdraw_restart_notices(self._context, self._job, node=node.row.node)
             return await self._enter(passage, Stage.HEALING)
         return await self._enter(passage, Stage.DONE)
 
@@ -268,7 +273,7 @@ class NodeUpgrader:
         return None
 
     async def _enter(self, passage: NodeUpgrade, stage: Stage, reason: str = "") -> NodeUpgrade:
-        entered = await self._note(passage.at(stage, self._clock.unix_ms(), reason))
+        entered = await self._note(passage.with_stage(stage, self._clock.unix_ms(), reason))
         if passage.under_way:
             _STAGE_SECONDS.record(entered.took_ms[passage.stage] / 1000, stage=passage.stage.name.lower())
         if not entered.under_way:
@@ -294,10 +299,16 @@ def _find_fault(passage: NodeUpgrade, installation: Installation | None) -> str:
 
 
 def _count_entries_left(node: NodeSnapshot, marks: Mapping[GroupId, int]) -> int | None:
-    return sum(max(0, marks.get(group, 0) - index) for group, index in node.applied.items()) if node.answers else None
+    return (
+        sum(max(0, marks.get(group, 0) - index) for group, index in node.applied.items())
+        if node.is_responding
+        else None
+    )
 
 
-async def announce(context: UpgradeContext, job: RunningJob, nodes: Collection[NodeId], release: str) -> None:
+async def publish_restart_notices(
+    context: UpgradeContext, job: RunningJob, nodes: Collection[NodeId], release: str
+) -> None:
     """Publishes the restart notices for the nodes.
 
     A single-node cluster gets no failover notice, because there is no node to fail over to.
@@ -308,21 +319,23 @@ async def announce(context: UpgradeContext, job: RunningJob, nodes: Collection[N
         others = {
             node
             for node, absence in absences(topology, kind).items()
-            if absence.notice.by != BY and absence.holds(now_ms)
+            if absence.notice.by != BY and absence.is_active(now_ms)
         }
         for node in nodes:
             if node not in others:
-                await job.control(announcement(kind, node, notice))
+                await job.control(absence_command(kind, node, notice))
 
 
-async def withdraw(context: UpgradeContext, job: RunningJob, *, node: NodeId | None = None, own: bool = False) -> None:
+async def withdraw_restart_notices(
+    context: UpgradeContext, job: RunningJob, *, node: NodeId | None = None, own: bool = False
+) -> None:
     """Withdraws the restart notices of one node, or of all nodes. With `own`, withdraws only this job's notices."""
     topology = await context.meta.read(GetTopology(), deadline=context.deadline())
     for kind in reversed(_KINDS):
         for absence in absences(topology, kind).values():
             if absence.notice.by == BY and node in {None, absence.node} and (absence.notice.job == job.id or not own):
                 try:
-                    await job.control(absence.withdrawal())
+                    await job.control(absence.removal_command())
                 except Conflict as error:
                     if error.code != "meta.setting_changed":  # it has run out, or somebody has replaced it
                         raise

@@ -22,7 +22,7 @@ Confirm = Callable[[], Awaitable[None]]
 """Raises DwError unless the caller may still switch the node."""
 
 
-async def unconditionally() -> None:
+async def confirm_always() -> None:
     """Confirms a switch that belongs to no job."""
 
 
@@ -44,7 +44,7 @@ class Switcher(Protocol):
         """Checks whether the release could run on the node, without changes. Returns None if it cannot check."""
         ...
 
-    async def switch(self, node: NodeRow, release: Release, confirm: Confirm = unconditionally) -> None:
+    async def switch(self, node: NodeRow, release: Release, confirm: Confirm = confirm_always) -> None:
         """Requests a graceful restart into the release. Returns once the request will survive any crash.
 
         It does nothing where the release is active already. It calls `confirm` just before it acts, and passes its

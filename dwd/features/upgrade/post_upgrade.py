@@ -41,7 +41,7 @@ class PostUpgradeWorker:
     async def work(self) -> Progress:
         if not self._copy.has_records(UPGRADES):
             return Progress.IDLE
-        known = self._store.known(self._copy)[-1]
+        known = self._store.read_cached_history(self._copy)[-1]
         if self._is_due(known) or self._own(known):
             upgrade = await self._store.require_newest()
             if await self._context.live_job(upgrade.job):

@@ -15,7 +15,7 @@ from typing import Protocol
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.base.releases import Release, series_at
-from dwd.base.units import natural
+from dwd.base.units import natural_sort_key
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.survival.assessor import Assessor
 from dwd.features.backup.capture.status import status_of
@@ -59,14 +59,14 @@ class Preflight:
     def __init__(self, *, survey: Survey, dr: DrContext, vitals: Vitals) -> None:
         self._survey, self._meta, self._dr, self._vitals = survey, survey.meta, dr, vitals
 
-    async def findings(self, spec: UpgradeSpec, switcher: Switcher) -> tuple[PreflightResult, ...]:
+    async def run_checks(self, spec: UpgradeSpec, switcher: Switcher) -> tuple[PreflightResult, ...]:
         """Runs all checks, and returns one result per check.
 
         Raises InvalidArgument, or Unavailable without a local replica of the control group.
         """
         target = Release.parse(spec.target)
         checks.check_waivers(spec.waived)
-        rows = sorted(self._meta.view.topology().nodes, key=lambda row: natural(row.name))
+        rows = sorted(self._meta.view.topology().nodes, key=lambda row: natural_sort_key(row.name))
         parts = await asyncio.gather(
             _run_checks(SOURCE_SECONDS, self._check_daemons, Check.NODES, Check.CERTIFICATES),
             _run_checks(SOURCE_SECONDS, self._check_survival, Check.QUORUM, Check.SURVIVAL),
@@ -79,7 +79,7 @@ class Preflight:
         tried = await _run_checks(RELEASE_SECONDS, release, Check.VERSIONS, Check.INSTALLED, Check.CONFIGURATION)
         results = {
             result.check: result
-            for part in (*parts, tried, [checks.jobs(self._meta.view.live_jobs())])
+            for part in (*parts, tried, [checks.check_jobs(self._meta.view.live_jobs())])
             for result in part
         }
         return tuple(results[check] for check in Check)
@@ -94,13 +94,16 @@ class Preflight:
 
     async def _check_daemons(self) -> list[PreflightResult]:
         daemons, credentials = await self._read_status()
-        return [checks.nodes(daemons), checks.certificates(credentials)]
+        return [checks.check_nodes(daemons), checks.check_certificates(credentials)]
 
     async def _check_survival(self) -> list[PreflightResult]:
         assessor, aside = Assessor(self._survey), self._survey.aside
         picture = await assessor.picture()
-        verdicts = [verdict for page in self._meta.view.bucket_pages() for verdict in await assessor.verdicts(page)]
-        return [await aside(partial(checks.quorum, picture)), await aside(partial(checks.survival, picture, verdicts))]
+        verdicts = [verdict for page in self._meta.view.bucket_pages() for verdict in await assessor.check_goals(page)]
+        return [
+            await aside(partial(checks.check_quorum, picture)),
+            await aside(partial(checks.check_survival, picture, verdicts)),
+        ]
 
     async def _check_disks(self, rows: Sequence[NodeRow]) -> list[PreflightResult]:
         disks: dict[str, tuple[Disk, ...]] = dict.fromkeys((row.name for row in rows), ())
@@ -109,14 +112,14 @@ class Preflight:
             disks[row.name] = await self._vitals.disks(row.node)
 
         await for_each_concurrent(rows, ask, at_once=ASKED_AT_ONCE)
-        return [checks.disk(disks)]
+        return [checks.check_disk_space(disks)]
 
     async def _check_backups(self) -> list[PreflightResult]:
         statuses = [await status_of(self._dr, record.name, record.value) async for record in policies(self._dr).each()]
-        return [checks.backups({status.name: status.rpo_seconds for status in statuses})]
+        return [checks.check_backups({status.name: status.rpo_seconds for status in statuses})]
 
     async def _check_budgets(self) -> list[PreflightResult]:
-        return [checks.error_budget(await SloReader(self._meta, self._survey.clock).current())]
+        return [checks.check_error_budget(await SloReader(self._meta, self._survey.clock).current())]
 
     async def _check_release(
         self, target: Release, rows: Sequence[NodeRow], switcher: Switcher, *, fetches: bool
@@ -124,9 +127,9 @@ class Preflight:
         daemons, _ = await self._read_status()
         sites = await inspect_nodes(rows, target, switcher, fetches=fetches)
         return [
-            preflight.versions(target, daemons, series_at(self._meta.version(CONTROL_GROUP)), sites),
-            preflight.installed(target, sites),
-            preflight.configuration(target, sites),
+            preflight.check_versions(target, daemons, series_at(self._meta.version(CONTROL_GROUP)), sites),
+            preflight.check_installed(target, sites),
+            preflight.check_configuration(target, sites),
         ]
 
 
@@ -192,4 +195,4 @@ async def _run_checks(
         why = f"no response within {seconds:.0f} s"
     except DwError as error:
         why = error.message
-    return [checks.unknown(check, why) for check in covered]
+    return [checks.build_unknown_result(check, why) for check in covered]

@@ -23,7 +23,7 @@ def upgrade_progress(meta: MetaClient, clock: Clock, releases: Iterable[str] = (
     running = {Release.parse(release) for release in releases if release}
     if not running and {row.version_newest for row in meta.view.topology().nodes} == {THIS_SERIES.version}:
         running = {THIS}
-    newest = next(reversed(UpgradeStore(meta, clock).known(meta.view)), None)
+    newest = next(reversed(UpgradeStore(meta, clock).read_cached_history(meta.view)), None)
     return upgrade_status(newest, job_of(meta.view.live_jobs()), running, series_at(meta.version(CONTROL_GROUP)))
 
 

@@ -23,12 +23,19 @@ from dwd.base.json_form import from_json, to_json
 from dwd.base.releases import Release, Series
 from dwd.base.units import counted, first_few, format_duration
 from dwd.features.metrics.local import STEP
-from dwd.features.slo.core.burns import breach
+from dwd.features.slo.core.burns import describe_breach
 from dwd.features.upgrade import abort, node_upgrader
 from dwd.features.upgrade.context import UpgradeContext
 from dwd.features.upgrade.core.arguments import bad_arguments, parse_spec
-from dwd.features.upgrade.core.canary import SoakCursor, child_fault, evidence, leak, regression, restarted
-from dwd.features.upgrade.core.preflight import Check, require_clear
+from dwd.features.upgrade.core.canary import (
+    SoakCursor,
+    child_fault,
+    describe_memory_leak,
+    describe_regression,
+    has_restarted,
+    summarize_soak,
+)
+from dwd.features.upgrade.core.preflight import Check, require_no_blockers
 from dwd.features.upgrade.core.snapshot import ClusterSnapshot, NodeSnapshot
 from dwd.features.upgrade.core.values import (
     FINALIZE,
@@ -40,7 +47,7 @@ from dwd.features.upgrade.core.values import (
     Upgrade,
     UpgradeSpec,
 )
-from dwd.features.upgrade.core.waves import choose_canary, forecast
+from dwd.features.upgrade.core.waves import choose_canary, forecast_waves
 from dwd.features.upgrade.node_upgrader import poll_seconds
 from dwd.features.upgrade.rollout import Rollout, RolloutFailure
 from dwd.features.upgrade.store import require_closed
@@ -78,12 +85,12 @@ class RollKind:
         if RESUME in arguments:
             return await self._plan_resume(arguments)
         spec = parse_spec(arguments, method=self._context.method)
-        sequence = self._context.sequence(spec.method, back=False)
+        sequence = self._context.get_required_order(spec.method, back=False)
         wanted = spec.canary and node_named(self._context.meta.view.topology(), spec.canary).name
         require_closed(await self._store.newest())
         findings, snapshot = await self._findings(spec), await self._context.cluster.snapshot()
         self._require_change(spec, snapshot)
-        warnings = require_clear(findings, spec.waived)
+        warnings = require_no_blockers(findings, spec.waived)
         upgrade = Upgrade(
             number=0,
             order=spec,
@@ -97,15 +104,15 @@ class RollKind:
         if job.step_name == OPEN:
             await self._open(job)
             return
-        async with abort.stopping_on_error(self._context, job):
-            upgrade = await abort.held(self._context, job)
+        async with abort.stop_on_error(self._context, job):
+            upgrade = await abort.load_owned_upgrade(self._context, job)
             if not upgrade.going_back:
                 if (failure := await self._step(job, upgrade)) is None:
                     return
                 if not failure.ours or (upgrade.soaked and upgrade.order.on_failure is OnFailure.STOP):
                     raise await abort.stop(self._context, job, upgrade, failure.reason)
                 turned = replace(upgrade, phase=Phase.ROLLING_BACK, going_back=True, reason=failure.reason)
-                upgrade = await abort.keep(self._context, job, turned)
+                upgrade = await abort.save_upgrade(self._context, job, turned)
             raise _make_rolled_back_error(await abort.roll_back(self._context, job, upgrade))
 
     async def verify(self, job: RunningJob) -> None:
@@ -115,7 +122,7 @@ class RollKind:
         job.conclude(f"every node runs {upgrade.order.target}; {upgrade.soaked}{then}")
 
     async def cancelled(self, job: RunningJob) -> None:
-        await abort.cancelled(self._context, job)
+        await abort.handle_cancellation(self._context, job)
 
     async def _step(self, job: RunningJob, upgrade: Upgrade) -> RolloutFailure | None:
         rollout = Rollout(self._context, job, upgrade)
@@ -123,8 +130,8 @@ class RollKind:
             if upgrade.phase is Phase.ROLLING:
                 if failure := await rollout.run():
                     return failure
-                await node_upgrader.withdraw(self._context, job)
-                await abort.keep(self._context, job, replace(upgrade, phase=Phase.UPGRADED))
+                await node_upgrader.withdraw_restart_notices(self._context, job)
+                await abort.save_upgrade(self._context, job, replace(upgrade, phase=Phase.UPGRADED))
             return None
         if upgrade.soaked:
             return None
@@ -134,12 +141,12 @@ class RollKind:
 
     async def _soak(self, job: RunningJob, upgrade: Upgrade, rollout: Rollout) -> RolloutFailure | None:
         # An earlier runner may have found the canary at fault, and died before it turned back.
-        if failure := await rollout.failure():
+        if failure := await rollout.read_failure():
             return failure
-        verdict = await Soak(self._context, job, upgrade).verdict()
+        verdict = await Soak(self._context, job, upgrade).run()
         if not verdict.passed:
             return await rollout.fail(upgrade.canary, verdict.text)
-        await abort.keep(self._context, job, replace(upgrade, phase=Phase.ROLLING, soaked=verdict.text))
+        await abort.save_upgrade(self._context, job, replace(upgrade, phase=Phase.ROLLING, soaked=verdict.text))
         return None
 
     async def _open(self, job: RunningJob) -> None:
@@ -198,12 +205,12 @@ class RollKind:
 
     def _plan(self, upgrade: Upgrade, snapshot: ClusterSnapshot, warnings: tuple[str, ...]) -> JobPlan:
         spec = upgrade.order
-        waves = forecast(
+        waves = forecast_waves(
             snapshot,
             [name for name, node in snapshot.nodes.items() if node.release != spec.target and name != upgrade.canary],
             goal=self._context.cluster.weakest_goal(),
             at_once=spec.at_once,
-            sequence=self._context.sequence(spec.method, back=False),
+            sequence=self._context.get_required_order(spec.method, back=False),
         )
         shown = [" + ".join(node.name for node in wave) for wave in islice(waves, WAVES_SHOWN + 1)]
         listed = ", ".join(shown[:WAVES_SHOWN]) + (", and so on" if len(shown) > WAVES_SHOWN else "")
@@ -237,7 +244,7 @@ class RollKind:
         if Release.parse(spec.target).series == series:
             message = f"no reachable node runs a release other than {spec.target}"
             raise Conflict("job.plan_changed", message, hint="check `dwctl node list`, then try again")
-        return await self._context.last_release(series, spec.method)
+        return await self._context.find_rollback_release(series, spec.method)
 
 
 def _describe_plan(upgrade: Upgrade, nodes: int) -> tuple[str, ...]:
@@ -286,13 +293,13 @@ class Soak:
         self._judged_at = self._watch.seconds
         self._suspicion = ""
 
-    async def verdict(self) -> SoakResult:
+    async def run(self) -> SoakResult:
         if fault := await self._watch_for_fault():
             return SoakResult(passed=False, text=fault)
         if self._watch.seconds < STEP:
             return SoakResult(passed=True, text=f"{self._canary} was monitored too briefly to evaluate its requests")
         served = await self._cluster.served(self._compute_window())
-        return SoakResult(passed=True, text=evidence(served, self._canary, self._watch))
+        return SoakResult(passed=True, text=summarize_soak(served, self._canary, self._watch))
 
     async def _watch_for_fault(self) -> str:
         heard_at = self._clock.monotonic()
@@ -301,12 +308,16 @@ class Soak:
             node, now, now_ms = snapshot.nodes.get(self._canary), self._clock.monotonic(), self._clock.unix_ms()
             if node is None:
                 return "it was removed from the cluster"
-            if node.answers:
+            if node.is_responding:
                 if fault := self._find_node_fault(node, now_ms):
                     return fault
-                self._watch = self._watch.after(snapshot, self._canary, seconds=now - heard_at, now_ms=now_ms)
+                self._watch = self._watch.with_observation(
+                    snapshot, self._canary, seconds=now - heard_at, now_ms=now_ms
+                )
                 heard_at, left = now, self._seconds - self._watch.seconds
-                if (fault := leak(self._watch) or await self._find_regression(last=left <= 0)) or left <= 0:
+                if (
+                    fault := describe_memory_leak(self._watch) or await self._find_regression(last=left <= 0)
+                ) or left <= 0:
                     return fault
                 blocker = f"{self._canary} is being monitored for another {format_duration(round(left))}"
                 await self._job.report(blocker=blocker, cursor=to_json(self._watch), flush=self._watch.looks == 1)
@@ -317,7 +328,7 @@ class Soak:
     def _find_node_fault(self, node: NodeSnapshot, now_ms: int) -> str:
         if node.release != self._upgrade.order.target:
             return f"it is running {node.release} again"
-        if restarted(self._watch, node.uptime_seconds, now_ms):
+        if has_restarted(self._watch, node.uptime_seconds, now_ms):
             return f"its daemon exited after {format_duration(round(self._watch.uptime_seconds))}"
         return child_fault(self._watch, node, now_ms) or next(iter(node.faults), "")
 
@@ -326,10 +337,10 @@ class Soak:
         if self._watch.seconds < STEP or not (last or self._watch.seconds - self._judged_at >= STEP):
             return ""
         self._judged_at, whole = self._watch.seconds, self._compute_window()
-        fault = regression(await self._cluster.served(whole), self._canary)
+        fault = describe_regression(await self._cluster.served(whole), self._canary)
         if not fault and whole > RECENT_SECONDS:
-            fault = regression(await self._cluster.served(RECENT_SECONDS), self._canary)
-        fault = fault or breach(await self._cluster.burns(self._upgrade.judged_since))
+            fault = describe_regression(await self._cluster.served(RECENT_SECONDS), self._canary)
+        fault = fault or describe_breach(await self._cluster.burns(self._upgrade.judged_since))
         confirmed, self._suspicion = last or bool(self._suspicion), fault
         return fault if confirmed else ""
 

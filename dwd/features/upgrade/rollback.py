@@ -65,7 +65,7 @@ class RollbackKind:
         _require_not_rolled_back(upgrade)
         _require_adjacent_series(upgrade)
         await self._require_no_finalizing(upgrade)
-        lowers = is_raised(upgrade)
+        lowers = needs_version_downgrade(upgrade)
         lowering = await self._plan_lowering(upgrade) if lowers else ()
         await self._require_installed(upgrade)
         if lowers and not force and Release.parse(upgrade.source) < FIRST_RUNNER:
@@ -94,16 +94,16 @@ class RollbackKind:
         if job.step_name == TAKE_OVER:
             await self._take_over(job, details)
             return
-        async with abort.stopping_on_error(self._context, job):
-            upgrade = await abort.held(self._context, job)
+        async with abort.stop_on_error(self._context, job):
+            upgrade = await abort.load_owned_upgrade(self._context, job)
             if job.step_name == WAVES:
                 await abort.roll_back(self._context, job, upgrade, forced=details.forced)
             elif upgrade.lowering:
                 await self._way_back.go_back(job, _get_version(upgrade.source))
-                await abort.keep(self._context, job, replace(upgrade, lowering=False))
+                await abort.save_upgrade(self._context, job, replace(upgrade, lowering=False))
 
     async def verify(self, job: RunningJob) -> None:
-        upgrade = await abort.held(self._context, job)
+        upgrade = await abort.load_owned_upgrade(self._context, job)
         if upgrade.straggler is None:
             job.conclude(f"every node runs {upgrade.source} again")
         else:
@@ -112,7 +112,7 @@ class RollbackKind:
             )
 
     async def cancelled(self, job: RunningJob) -> None:
-        await abort.cancelled(self._context, job)
+        await abort.handle_cancellation(self._context, job)
 
     async def _take_over(self, job: RunningJob, details: Details) -> None:
         """Takes over the upgrade. Cancels the other job first, so that its runner is fenced before any node moves."""
@@ -127,7 +127,7 @@ class RollbackKind:
 
         def change(old: Upgrade) -> Upgrade:
             _require_not_rolled_back(old)
-            if old.job != upgrade.job or is_raised(old) != details.lowers:
+            if old.job != upgrade.job or needs_version_downgrade(old) != details.lowers:
                 raise Conflict(
                     "job.plan_changed",
                     "the state of the upgrade has changed since the plan was created",
@@ -240,7 +240,7 @@ def _require_adjacent_series(upgrade: Upgrade) -> None:
         raise SafetyRefused("release.skipped", message, hint=hint)
 
 
-def is_raised(upgrade: Upgrade) -> bool:
+def needs_version_downgrade(upgrade: Upgrade) -> bool:
     """Returns whether going back has to lower the active version."""
     return upgrade.lowering or upgrade.phase in {Phase.FINALIZING, Phase.FINALIZED}
 

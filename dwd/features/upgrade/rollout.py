@@ -12,16 +12,16 @@ from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
 from dwd.base.releases import Release
 from dwd.base.units import first_few, format_duration
-from dwd.features.slo.core.burns import breach
+from dwd.features.slo.core.burns import describe_breach
 from dwd.features.upgrade.context import UpgradeContext
 from dwd.features.upgrade.core.preflight import Check
 from dwd.features.upgrade.core.snapshot import (
     ClusterSnapshot,
     NodeSnapshot,
-    no_quorum,
-    not_caught_up,
-    not_healthy,
-    not_redundant,
+    explain_not_caught_up,
+    explain_pending_repair,
+    explain_quorum_loss,
+    explain_unhealthy,
 )
 from dwd.features.upgrade.core.values import NodeUpgrade, Stage, Straggler, Upgrade
 from dwd.features.upgrade.core.waves import next_wave
@@ -60,7 +60,7 @@ class Rollout:
             await self._wait_for_switch_requests()
         free_at = self._context.clock.monotonic()
         while True:
-            passages, snapshot = await self._upgrader.passages(), await self._cluster.snapshot()
+            passages, snapshot = await self._upgrader.read_node_upgrades(), await self._cluster.snapshot()
             passages = {name: passage for name, passage in passages.items() if name in snapshot.nodes}
             if under_way := [passage for passage in passages.values() if passage.under_way]:
                 await self._upgrader.finish(under_way)
@@ -92,13 +92,13 @@ class Rollout:
                 await self._job.report(blocker=blocker)
                 await self._job.wait(poll_seconds(snapshot, waited))
 
-    async def failure(self) -> RolloutFailure | None:
+    async def read_failure(self) -> RolloutFailure | None:
         """Returns the failure of a node that this job has recorded, if there is one."""
-        return self._find_recorded_failure(await self._upgrader.passages())
+        return self._find_recorded_failure(await self._upgrader.read_node_upgrades())
 
     async def fail(self, name: str, reason: str) -> RolloutFailure:
         """Records that a node failed after it had completed its switch."""
-        if (passage := (await self._upgrader.passages()).get(name)) is None:  # it was removed before its turn
+        if (passage := (await self._upgrader.read_node_upgrades()).get(name)) is None:  # it was removed before its turn
             return RolloutFailure(reason=f"{name} failed: {reason}")
         return _make_failure(await self._upgrader.fail(passage, reason))
 
@@ -107,7 +107,7 @@ class Rollout:
         switching = [
             name for name, passage in (await self._read_forward_upgrades()).items() if passage.stage is Stage.SWITCHING
         ]
-        if switching and not await self._upgrader.passages():
+        if switching and not await self._upgrader.read_node_upgrades():
             await self._job.report(blocker=f"the request to switch {first_few(switching)} to arrive or expire")
             await self._job.wait(SWITCH_VALID_SECONDS)
 
@@ -137,9 +137,9 @@ class Rollout:
             if passage.stage is Stage.DONE and runs not in {"", passage.release} and not is_again:
                 return await self.fail(name, f"it is running {runs} again")
             is_done = passage.stage is Stage.DONE and not is_again
-            if is_done and (fault := await self._upgrader.later_fault(passage, snapshot.nodes[name])):
+            if is_done and (fault := await self._upgrader.describe_later_crash(passage, snapshot.nodes[name])):
                 return await self.fail(name, fault)
-        burning = breach(await self._cluster.burns(self._upgrade.judged_since))
+        burning = describe_breach(await self._cluster.burns(self._upgrade.judged_since))
         return RolloutFailure(reason=burning) if burning else None
 
     def _list_pending(
@@ -165,11 +165,11 @@ class Rollout:
             return free, ""
         others = [node.name for node in nodes if not self._must_stay(node)] or list(pending)
         failed = [name for name in others if name in forward and forward[name].stage is not Stage.DONE]
-        sequence, goal = self._context.sequence(order.method, back=self._back), self._cluster.weakest_goal()
+        sequence, goal = self._context.get_required_order(order.method, back=self._back), self._cluster.weakest_goal()
         if self._back and not failed and sequence is None:  # a broken node blocks all other restarts
             failed = [node.name for node in nodes if node.name in others and _is_broken(snapshot, node)]
         wave = next_wave(snapshot, failed or others, goal=goal, at_once=order.at_once, sequence=sequence)
-        while len(wave) > 1 and (not_healthy(snapshot) or await self._find_objection(wave, forced=False)):
+        while len(wave) > 1 and (explain_unhealthy(snapshot) or await self._find_objection(wave, forced=False)):
             wave = wave[: len(wave) // 2]
         return wave, await self._find_blocker(snapshot, wave, ())
 
@@ -178,16 +178,18 @@ class Rollout:
     ) -> str:
         """Returns why the wave may not stop now. The nodes in `gone` have already been switched."""
         names = {node.name for node in wave}
-        why = not_healthy(snapshot, apart=gone) or (not_redundant(snapshot) if self._redundant and not gone else "")
+        why = explain_unhealthy(snapshot, apart=gone) or (
+            explain_pending_repair(snapshot) if self._redundant and not gone else ""
+        )
         # The new release may be why the cluster is unhealthy, so a rollback has weaker preconditions.
         if self._back or not why:
             if {Check.QUORUM, Check.SURVIVAL}.isdisjoint(self._upgrade.order.waived):
                 why = await self._find_objection(wave, forced=self._forced or not why or await self._has_failed(names))
             else:  # the operator has accepted what one restart costs, but not what two at once do
-                silent = [name for name in snapshot.silent() if name not in names]
+                silent = [name for name in snapshot.list_unresponsive() if name not in names]
                 why = f"no response from {first_few(silent)}" if silent and not self._forced else ""
                 if Check.QUORUM not in self._upgrade.order.waived:
-                    why = why or no_quorum(snapshot, names)
+                    why = why or explain_quorum_loss(snapshot, names)
         return why and f"cannot restart {first_few(sorted(names))}: {why}"
 
     async def _has_failed(self, names: Collection[str]) -> bool:
@@ -214,13 +216,13 @@ class Rollout:
     async def _read_forward_upgrades(self) -> dict[str, NodeUpgrade]:
         return {
             passage.node: passage
-            for passage in await self._context.store.passages(self._upgrade.number)
+            for passage in await self._context.store.list_node_upgrades(self._upgrade.number)
             if not passage.back
         }
 
 
 def _is_broken(snapshot: ClusterSnapshot, node: NodeSnapshot) -> bool:
-    return node.answers and bool(not_caught_up(snapshot, node, {}))
+    return node.is_responding and bool(explain_not_caught_up(snapshot, node, {}))
 
 
 def _make_failure(passage: NodeUpgrade) -> RolloutFailure:

@@ -20,7 +20,7 @@ from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.core.fencing import Fence
 from dwd.meta.jobs.kinds import RunningJob
-from dwd.meta.records import RecordBackend, RecordCopy, Records, numbered, until_uncontended
+from dwd.meta.records import RecordBackend, RecordCopy, Records, retry_on_conflict, zero_padded_name
 
 PASSAGES = "upgrade.node"
 KEPT_MAX = 20
@@ -62,17 +62,19 @@ class UpgradeStore:
             )
         return upgrade
 
-    async def passages(self, number: int) -> list[NodeUpgrade]:
+    async def list_node_upgrades(self, number: int) -> list[NodeUpgrade]:
         """Returns the node upgrades of an upgrade, in the order in which they began."""
-        return _sort_by_start([record.value async for record in self._passages.each(f"{numbered(number)}/")])
+        return _sort_by_start([record.value async for record in self._passages.each(f"{zero_padded_name(number)}/")])
 
-    def known(self, copy: RecordCopy) -> list[Upgrade]:
+    def read_cached_history(self, copy: RecordCopy) -> list[Upgrade]:
         """Reads `history` from the local replica of the control group. It needs no quorum, and may be stale."""
-        return [record.value for record in self._upgrades.known(copy)]
+        return [record.value for record in self._upgrades.read_local(copy)]
 
-    def known_passages(self, copy: RecordCopy, number: int) -> list[NodeUpgrade]:
+    def read_cached_node_upgrades(self, copy: RecordCopy, number: int) -> list[NodeUpgrade]:
         """Reads `passages` from the local replica of the control group."""
-        return _sort_by_start([record.value for record in self._passages.known(copy, f"{numbered(number)}/")])
+        return _sort_by_start(
+            [record.value for record in self._passages.read_local(copy, f"{zero_padded_name(number)}/")]
+        )
 
     async def open(self, job: RunningJob, upgrade: Upgrade) -> None:
         """Adds the upgrade under the next number, unless the job has done so. Raises Conflict while another is open."""
@@ -85,10 +87,10 @@ class UpgradeStore:
             now_ms, number = self._clock.unix_ms(), newest.number + 1 if newest else 1
             new = replace(upgrade, number=number, job=job.id, started_unix_ms=now_ms, phase_unix_ms=now_ms)
             await self._upgrades.put(
-                numbered(number), new, expected=ABSENT, event=_build_phase_event(new), fence=job.fence
+                zero_padded_name(number), new, expected=ABSENT, event=_build_phase_event(new), fence=job.fence
             )
 
-        await until_uncontended(UPGRADES, attempt)
+        await retry_on_conflict(UPGRADES, attempt)
         await self._upgrades.trim(KEPT_MAX, details=self._passages, fence=job.fence)
 
     async def change(self, number: int, change: Callable[[Upgrade], Upgrade], *, fence: Fence | None) -> Upgrade:
@@ -114,11 +116,11 @@ class UpgradeStore:
                 await self._upgrades.put(old.name, new, expected=old.revision, event=event, fence=fence)
             return new
 
-        return await until_uncontended(UPGRADES, attempt)
+        return await retry_on_conflict(UPGRADES, attempt)
 
     async def note(self, job: RunningJob, number: int, passage: NodeUpgrade) -> None:
         """Stores a node upgrade, replacing the node's previous one in that direction."""
-        name = f"{numbered(number)}/{'back' if passage.back else 'forth'}/{passage.node}"
+        name = f"{zero_padded_name(number)}/{'back' if passage.back else 'forth'}/{passage.node}"
         await self._passages.put(name, passage, event=_build_node_event(number, passage), fence=job.fence)
 
 

@@ -14,7 +14,7 @@ from dwd.features.upgrade.store import UpgradeStore
 async def explain(context: FeatureContext, _seen: ClusterSnapshot, name: str) -> Explanation | None:
     if name != "upgrade":
         return None
-    newest = UpgradeStore(context.meta, context.clock).known(context.meta.view)[-1:]
+    newest = UpgradeStore(context.meta, context.clock).read_cached_history(context.meta.view)[-1:]
     return Explanation(
         id=str(newest[0].number) if newest else "none",
         what="upgrade",

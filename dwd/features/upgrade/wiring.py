@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from dwd.api.plugins.access import denied
+from dwd.api.plugins.access import make_role_error
 from dwd.api.plugins.registry import job_roles
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
@@ -13,7 +13,7 @@ from dwd.cluster.failover.context import LocalContext
 from dwd.features.backup.context import dr_context
 from dwd.features.context import FeatureContext, per_node
 from dwd.features.metrics.wiring import cluster_history
-from dwd.features.slo.core.burns import breach
+from dwd.features.slo.core.burns import describe_breach
 from dwd.features.upgrade.cluster import LiveCluster
 from dwd.features.upgrade.config import Upgrade
 from dwd.features.upgrade.context import UpgradeContext
@@ -30,7 +30,7 @@ from dwd.features.upgrade.regions.agent import RegionAgent
 from dwd.features.upgrade.regions.job import RegionsKind
 from dwd.features.upgrade.regions.store import RolloutStore
 from dwd.features.upgrade.roll import RollKind
-from dwd.features.upgrade.rollback import RollbackKind, is_raised
+from dwd.features.upgrade.rollback import RollbackKind, needs_version_downgrade
 from dwd.features.upgrade.rollback_guard import RollbackGuard
 from dwd.features.upgrade.rpc.migrations import GrpcMigrating
 from dwd.features.upgrade.rpc.vitals import GrpcVitals
@@ -61,8 +61,8 @@ async def check_rollback(context: FeatureContext, role: Role) -> None:
     """Requires the right to finalize before rolling back a finalized upgrade, because that loses data."""
     if role not in job_roles(FINALIZE):
         upgrade = await UpgradeStore(context.meta, context.clock).newest()
-        if upgrade is not None and is_raised(upgrade):
-            raise denied(role, "is not allowed to roll back a finalized upgrade", job_roles(FINALIZE))
+        if upgrade is not None and needs_version_downgrade(upgrade):
+            raise make_role_error(role, "is not allowed to roll back a finalized upgrade", job_roles(FINALIZE))
 
 
 @per_node
@@ -71,8 +71,8 @@ def upgrade_service(context: FeatureContext) -> UpgradeService:
     preflight = Preflight(survey=context.get(LocalContext).assessor.survey, dr=dr_context(context), vitals=vitals)
 
     async def findings(spec: UpgradeSpec) -> tuple[PreflightResult, ...]:
-        versions, *others = await preflight.findings(spec, upgrades.switcher(spec.method))
-        return (await region_agent(context).with_other_regions(versions, Release.parse(spec.target)), *others)
+        versions, *others = await preflight.run_checks(spec, upgrades.switcher(spec.method))
+        return (await region_agent(context).check_region_versions(versions, Release.parse(spec.target)), *others)
 
     nodes = GrpcMigrating(context.channels)
     migrations = MigrationEngine(meta=context.meta, nodes=nodes, clock=context.clock, offline=OFFLINE.descriptions)
@@ -82,7 +82,7 @@ def upgrade_service(context: FeatureContext) -> UpgradeService:
 @per_node
 def region_agent(context: FeatureContext) -> RegionAgent:
     async def misses(since: int) -> str:
-        return breach(await _get_upgrade_context(context).cluster.burns(since))
+        return describe_breach(await _get_upgrade_context(context).cluster.burns(since))
 
     return RegionAgent(
         meta=context.meta,

@@ -49,7 +49,7 @@ async def build(dump: Path, out: Path, *, key_file: Path, nvd: Nvd | None, now_u
     advisories, as_of_unix_ms = await asyncio.to_thread(_read_dump, dump, now_unix_ms)
     products = list(PRODUCTS.values()) if nvd else []
     try:
-        advisories += await nvd.about(products) if nvd else ()
+        advisories += await nvd.fetch_product_advisories(products) if nvd else ()
     except (Unavailable, Corrupt) as error:
         hint = "retry, or pass --no-nvd (scans then report native libraries as unknown)"
         raise Unavailable("advisories.unreachable", f"NVD query failed: {error.message}", hint=hint) from None

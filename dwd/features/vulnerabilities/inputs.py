@@ -59,7 +59,9 @@ def _consult(source: Offline, components: Sequence[Component], now_unix_ms: int)
     try:
         with source.path.open("rb") as stream:
             lines = iter(partial(stream.readline, database.LINE_BYTES_MAX), b"")
-            return database.consult(lines, key, components, now_unix_ms=now_unix_ms, days_max=source.days_max)
+            return database.look_up_advisories(
+                lines, key, components, now_unix_ms=now_unix_ms, days_max=source.days_max
+            )
     except (OSError, Corrupt) as error:
         why = error.message if isinstance(error, Corrupt) else str(error.strerror).lower()
         return AdvisorySet(doubts=(f"the database {source.path} was not used: {why}",))

@@ -18,8 +18,8 @@ from packaging.requirements import InvalidRequirement, Requirement
 from packaging.utils import canonicalize_name
 
 from dwd.features.vulnerabilities.core.products import KNOWN
-from dwd.features.vulnerabilities.core.values import PYPI, Component, merged, sanitized
-from dwd.features.vulnerabilities.core.versions import normal
+from dwd.features.vulnerabilities.core.values import PYPI, Component, merge_components, sanitized
+from dwd.features.vulnerabilities.core.versions import normalize_version
 
 INSTALLED = "installed"
 SYSTEM = "system"
@@ -29,7 +29,7 @@ PRODUCTS = {product.name: product.cpe for product in KNOWN}
 """The native libraries, and what NVD calls them."""
 
 
-def installed(*, system: bool = True) -> tuple[Component, ...]:
+def list_installed_components(*, system: bool = True) -> tuple[Component, ...]:
     """Lists the installed components, with blocking reads. `system` adds the interpreter and its libraries."""
     components = [
         package for dist in metadata.distributions() if (package := _read_package(dist)) and package.name != OWN_NAME
@@ -46,7 +46,7 @@ def installed(*, system: bool = True) -> tuple[Component, ...]:
             Component(name=name, version=reported, cpe=PRODUCTS[name], places=(SYSTEM,))
             for name, reported in _list_system_libraries()
         ]
-    return merged(components)
+    return merge_components(components)
 
 
 def _read_package(distribution: metadata.Distribution) -> Component | None:
@@ -63,7 +63,11 @@ def _read_package(distribution: metadata.Distribution) -> Component | None:
     if not name:
         return None
     return Component(
-        name=canonicalize_name(name), version=normal(version), places=(INSTALLED,), licence=licence, needs=tuple(needs)
+        name=canonicalize_name(name),
+        version=normalize_version(version),
+        places=(INSTALLED,),
+        licence=licence,
+        needs=tuple(needs),
     )
 
 

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 
 from dwd.features.vulnerabilities.core.values import Component, NodeScan, ScanOutcome
-from dwd.features.vulnerabilities.inventory import installed
+from dwd.features.vulnerabilities.inventory import list_installed_components
 from dwd.features.vulnerabilities.metrics import FAILING, UNKNOWN
 from dwd.runtime.observability import metrics
 
@@ -21,7 +21,7 @@ class LocalScan:
 
     async def components(self) -> tuple[Component, ...]:
         """Lists the components once. An update on disk fixes nothing until the daemon restarts."""
-        self._components = self._components or await asyncio.to_thread(installed)
+        self._components = self._components or await asyncio.to_thread(list_installed_components)
         return self._components
 
     def last_scan(self) -> NodeScan:
@@ -33,7 +33,7 @@ class LocalScan:
             node=self.node, verdict=ScanOutcome.UNKNOWN, is_configured=True, doubts=(why,)
         )
 
-    def follow(self, latest: Callable[[], NodeScan | None]) -> None:
+    def publish_scans(self, latest: Callable[[], NodeScan | None]) -> None:
         """Publishes a worker's scans, also as gauges. A node without an advisory source has no readings or alerts."""
         self._latest = latest
         FAILING.watch(self._count_failing)

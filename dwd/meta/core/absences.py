@@ -16,7 +16,7 @@ from enum import StrEnum
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id, parse_hex_id, stamp_ms
-from dwd.base.remarks import kept_remark
+from dwd.base.remarks import sanitize_remark
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import SettingRow
@@ -67,15 +67,15 @@ class Absence:
     def until_ms(self) -> int | None:
         return None if self.notice.seconds is None else self.since_ms + 1000 * self.notice.seconds
 
-    def holds(self, now_ms: int) -> bool:
+    def is_active(self, now_ms: int) -> bool:
         return self.until_ms is None or now_ms < self.until_ms
 
-    def withdrawal(self) -> SetSetting:
+    def removal_command(self) -> SetSetting:
         """Returns the command that removes this notice. It fails if another notice has replaced this one."""
         return SetSetting(name=key_of(self.kind, self.node), value="", expected=self.stored)
 
 
-def announcement(kind: AbsenceKind, node: NodeId, notice: Notice) -> SetSetting:
+def absence_command(kind: AbsenceKind, node: NodeId, notice: Notice) -> SetSetting:
     """Returns the command that stores the notice, replacing the node's previous one of that kind."""
     return SetSetting(name=key_of(kind, node), value=json.dumps(asdict(notice), ensure_ascii=False))
 
@@ -89,17 +89,17 @@ def absences(topology: Topology, kind: AbsenceKind) -> dict[NodeId, Absence]:
     return {absence.node: absence for absence in parsed if absence is not None}
 
 
-def not_leading(topology: Topology, now_ms: int) -> frozenset[NodeId]:
+def barred_from_leading(topology: Topology, now_ms: int) -> frozenset[NodeId]:
     """Returns the nodes that must not be given leadership now."""
     kinds = (AbsenceKind.FAILOVER, AbsenceKind.RELIEF)
     return frozenset(
-        absence.node for kind in kinds for absence in absences(topology, kind).values() if absence.holds(now_ms)
+        absence.node for kind in kinds for absence in absences(topology, kind).values() if absence.is_active(now_ms)
     )
 
 
 def check_reason(reason: str) -> str:
     """Validates a reason and returns its stored form. Raises InvalidArgument."""
-    return kept_remark(reason, "node.bad_reason", most=REASON_CHARACTERS_MAX)
+    return sanitize_remark(reason, "node.bad_reason", most=REASON_CHARACTERS_MAX)
 
 
 def key_of(kind: AbsenceKind, node: NodeId) -> str:

@@ -23,7 +23,7 @@ from dwd.meta.core import idempotency as answers
 from dwd.meta.core import versioning
 from dwd.meta.core.audit import apply as trail_apply
 from dwd.meta.core.audit.commands import TrailCommand
-from dwd.meta.core.command_versions import needed_version, too_early
+from dwd.meta.core.command_versions import needed_version, version_needed_error
 from dwd.meta.core.control import apply as control_apply
 from dwd.meta.core.control import jobs
 from dwd.meta.core.control.commands import ControlCommand
@@ -165,7 +165,7 @@ class ShardCommands:
         fences.check(self.shard, fence)
 
     def keep_fence(self, fence: Fence) -> None:
-        fences.keep(self.shard, fence)
+        fences.store_fence(self.shard, fence)
 
     def flush(self) -> None:
         self.shard.flush()
@@ -215,7 +215,7 @@ class Engine:
 
     def apply(self, envelope: Envelope, at: At) -> Outcome:
         """Applies a command at most once, and returns its receipt or error. Only FATAL errors are raised."""
-        refusal = bounds.closed() if self._commands.is_closed() else self._too_early(envelope)
+        refusal = bounds.make_closed_error() if self._commands.is_closed() else self._too_early(envelope)
         if refusal is not None:
             return refusal
         if isinstance(envelope.command, RegisterSession):
@@ -225,13 +225,13 @@ class Engine:
                 return error
             return Receipt(index=at.index, stamp=at.stamp)
         try:
-            remembered = self._sessions.recall(envelope.session, envelope.sequence, envelope.lowest, at.index)
+            remembered = self._sessions.find_outcome(envelope.session, envelope.sequence, envelope.lowest, at.index)
         except DwError as error:
             return error
         if remembered is not None:
             return decode_outcome(remembered)
         outcome = self._execute_once(envelope, at)
-        self._sessions.remember(envelope.session, envelope.sequence, encode_outcome(outcome))
+        self._sessions.store_outcome(envelope.session, envelope.sequence, encode_outcome(outcome))
         return outcome
 
     def flush(self) -> None:
@@ -244,17 +244,17 @@ class Engine:
         needed = max(envelope.version, needed_version(envelope.command))
         if envelope.version > 0 and needed <= self.version:
             return None
-        return too_early(type(envelope.command).__name__, needed)
+        return version_needed_error(type(envelope.command).__name__, needed)
 
     def _execute_once(self, envelope: Envelope, at: At) -> Outcome:
         once = envelope.once
         if once is None or self.version < answers.VERSION:
             return self._execute(envelope, at)
-        answered = answers.recall(self._tx, once, at)
+        answered = answers.find_outcome(self._tx, once, at)
         if answered is not None:
             return answered
         outcome = self._execute(envelope, at)
-        answers.remember(self._tx, once, outcome, at)
+        answers.store_outcome(self._tx, once, outcome, at)
         return outcome
 
     def _execute(self, envelope: Envelope, at: At) -> Outcome:

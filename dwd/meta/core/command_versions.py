@@ -113,10 +113,10 @@ def require_version(command: object, active: int, *, once: bool = False) -> None
     """Raises Conflict if the group version `active` does not support the command or, with `once`, idempotency keys."""
     needed = needed_version(command, once=once)
     if active < needed:
-        raise too_early("an idempotency key" if once else type(command).__name__, needed)
+        raise version_needed_error("an idempotency key" if once else type(command).__name__, needed)
 
 
-def too_early(what: str, needed: int) -> Conflict:
+def version_needed_error(what: str, needed: int) -> Conflict:
     """Returns the error for a feature that needs a later version. The first series of versions needs no finalizing."""
     series = next((release.name for release in SERIES if release.version >= needed), "")
     hint = f"upgrade every node to {f'dwd {series}' if series else 'a newer dwd'}, then run `dwctl upgrade finalize`"

@@ -24,7 +24,7 @@ class Fence:
     epoch: int
 
 
-def fenced(fence: Fence, epoch: int) -> Conflict:
+def make_fenced_error(fence: Fence, epoch: int) -> Conflict:
     """Returns the error for a stale lease. `epoch` is the current epoch, or 0 if the job has ended."""
     now = f"it stands at epoch {epoch}" if epoch else "it is over"
     return Conflict(FENCED, f"job {job_name(fence.job)} is no longer run under epoch {fence.epoch}: {now}")

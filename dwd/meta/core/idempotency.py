@@ -52,8 +52,8 @@ def upgrade(tx: Tx) -> None:
     tx.run(_TABLE)
 
 
-def recall(tx: Tx, once: Once, at: At) -> Outcome | None:
-    """Returns the request's earlier outcome. On None, the caller applies the command and then calls `remember`.
+def find_outcome(tx: Tx, once: Once, at: At) -> Outcome | None:
+    """Returns the request's earlier outcome. On None, the caller applies the command and then calls `store_outcome`.
 
     A receipt is wrapped in Conflict meta.answered_before (see `receipt_of`): the retry changed nothing, so its blocks
     are not the object's. Conflict objects.idempotency_key_reused means that the key belongs to another request.
@@ -69,16 +69,16 @@ def recall(tx: Tx, once: Once, at: At) -> Outcome | None:
         )
     outcome = decode_outcome(row[2])
     if isinstance(outcome, Receipt):
-        return answered_before(outcome)
+        return make_duplicate_error(outcome)
     return outcome
 
 
-def answered_before(receipt: Receipt) -> Conflict:
+def make_duplicate_error(receipt: Receipt) -> Conflict:
     """Returns the error that tells a retry that its request already succeeded with this receipt."""
     return Conflict(ANSWERED, "the request was carried out before", receipt=encode_outcome(receipt).hex())
 
 
-def remember(tx: Tx, once: Once, outcome: Outcome, at: At) -> None:
+def store_outcome(tx: Tx, once: Once, outcome: Outcome, at: At) -> None:
     """Stores the request's outcome, and deletes a few expired ones."""
     now = stamp_ms(at.stamp)
     tx.run(

@@ -32,7 +32,7 @@ class LoadSketch:
     bar: int = LOTS
     """A key enters the sample only if its random number is below this threshold."""
 
-    def note(self, key: str, lot: int) -> None:
+    def record_operation(self, key: str, lot: int) -> None:
         """Counts one operation on a key. `lot` must be uniformly distributed below LOTS."""
         self.operations += 1
         counted = self.hot.get(key)
@@ -47,7 +47,7 @@ class LoadSketch:
             if len(self.sample) > 2 * SAMPLE_KEYS:
                 self._trim_sample()
 
-    def absorb(self, other: LoadSketch) -> None:
+    def merge_from(self, other: LoadSketch) -> None:
         """Adds the counts of another sketch, without changing that sketch."""
         self.operations += other.operations
         self.bytes += other.bytes
@@ -63,7 +63,7 @@ class LoadSketch:
         if len(self.sample) > 2 * SAMPLE_KEYS:
             self._trim_sample()
 
-    def characters(self) -> int:
+    def count_key_characters(self) -> int:
         """Returns the length of all the keys that it holds."""
         return sum(map(len, self.hot)) + sum(len(key) for _, key in self.sample)
 
@@ -84,6 +84,6 @@ class Traffic:
     reads: LoadSketch = field(default_factory=LoadSketch)
     writes: LoadSketch = field(default_factory=LoadSketch)
 
-    def absorb(self, other: Traffic) -> None:
-        self.reads.absorb(other.reads)
-        self.writes.absorb(other.writes)
+    def merge_from(self, other: Traffic) -> None:
+        self.reads.merge_from(other.reads)
+        self.writes.merge_from(other.writes)

@@ -107,7 +107,9 @@ def voters_wanted(nodes: int, losses: int = LOSSES_DEFAULT) -> int:
     return max(1, min(2 * min(losses, LOSSES_MAX) + 1, largest_odd))
 
 
-def desired(nodes: Sequence[NodeRow], present: Configuration, *, everywhere: bool, witnesses: bool = False) -> Desired:
+def choose_members(
+    nodes: Sequence[NodeRow], present: Configuration, *, everywhere: bool, witnesses: bool = False
+) -> Desired:
     """Chooses voters spread over zones, then racks, and prefers current voters in a tie.
 
     Nodes that are down keep their vote but are the last to get a new one. Drained nodes lose theirs. With `everywhere`,
@@ -154,7 +156,7 @@ def pin_of(topology: Topology, group: GroupId) -> Pin | None:
     return decode_pin(group, topology.setting(setting_of(group)))
 
 
-def wanted(topology: Topology, group: GroupId, present: Configuration) -> Desired:
+def compute_target_members(topology: Topology, group: GroupId, present: Configuration) -> Desired:
     """Returns the target membership: a resharding's, else the pinned one, else the best spread. Raises Corrupt."""
     everywhere = group == CONTROL_GROUP
     if resharding := topology.shard_map.resharding_of(group):
@@ -162,10 +164,10 @@ def wanted(topology: Topology, group: GroupId, present: Configuration) -> Desire
     pin = pin_of(topology, group)
     if pin is None:
         mixed = topology.setting(voters_setting(group)) == THREE_AND_TWO
-        return desired(topology.nodes, present, everywhere=everywhere, witnesses=mixed)
+        return choose_members(topology.nodes, present, everywhere=everywhere, witnesses=mixed)
     known = frozenset(row.node for row in topology.nodes)
     voters, learners, witnesses = (
-        tuple(n for n in pin.of(role) if n in known)
+        tuple(n for n in pin.nodes_with_role(role) if n in known)
         for role in (MemberRole.VOTER, MemberRole.LEARNER, MemberRole.WITNESS)
     )
     if everywhere:
@@ -200,7 +202,7 @@ def next_step(wanted: Desired, seen: LeaderView) -> Step | None:
     )
 
 
-def outstanding(wanted: Desired, present: Configuration) -> tuple[tuple[NodeId, str], ...]:
+def list_pending_changes(wanted: Desired, present: Configuration) -> tuple[tuple[NodeId, str], ...]:
     """Returns each node whose role differs from the desired one, with a description of the pending change."""
     members = {m.node: m.role for m in present.members if m.replica not in present.leaving}
     pending: list[tuple[NodeId, str]] = []

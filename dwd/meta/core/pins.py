@@ -30,7 +30,7 @@ class Pin:
     group: GroupId
     roles: Mapping[NodeId, MemberRole]
 
-    def of(self, role: MemberRole) -> tuple[NodeId, ...]:
+    def nodes_with_role(self, role: MemberRole) -> tuple[NodeId, ...]:
         """Returns the nodes with this role, sorted by ID."""
         return tuple(sorted(node for node, given in self.roles.items() if given is role))
 
@@ -46,7 +46,7 @@ def setting_of(group: GroupId) -> str:
 
 
 def encode_pin(pin: Pin) -> str:
-    parts = ((role.name.lower(), pin.of(role)) for role in MemberRole)
+    parts = ((role.name.lower(), pin.nodes_with_role(role)) for role in MemberRole)
     return " ".join(f"{name}={','.join(map(hex_id, nodes))}" for name, nodes in parts if nodes)
 
 
@@ -65,7 +65,7 @@ def decode_pin(group: GroupId, text: str) -> Pin | None:
     return Pin(group=group, roles=roles)
 
 
-def as_it_is(group: GroupId, present: Configuration) -> Pin:
+def pin_current_members(group: GroupId, present: Configuration) -> Pin:
     """Returns a pin of the current members, as the starting point for an operator's first change."""
     staying = (member for member in present.members if member.replica not in present.leaving)
     return Pin(group=group, roles={member.node: member.role for member in staying})
@@ -130,14 +130,16 @@ def _require_role(pin: Pin, node: NodeId, name: str) -> MemberRole:
     return role
 
 
-def judge(before: Configuration, after: Pin, *, reachable: frozenset[NodeId], force: bool) -> tuple[str, ...]:
+def check_membership_change(
+    before: Configuration, after: Pin, *, reachable: frozenset[NodeId], force: bool
+) -> tuple[str, ...]:
     """Checks that a membership change is safe, and returns warnings for the operator.
 
     Raises SafetyRefused if the group would lack a data voter or a reachable quorum. Without `force`, it also refuses a
     change after which the group would tolerate fewer failures.
     """
-    voters = (*after.of(MemberRole.VOTER), *after.of(MemberRole.WITNESS))
-    if not after.of(MemberRole.VOTER):
+    voters = (*after.nodes_with_role(MemberRole.VOTER), *after.nodes_with_role(MemberRole.WITNESS))
+    if not after.nodes_with_role(MemberRole.VOTER):
         raise SafetyRefused(
             "raft.last_voter",
             f"group {after.group} would have no voter that stores its data",
@@ -176,7 +178,7 @@ def _count_tolerated_failures(voters: int) -> int:
     return (voters - 1) // 2
 
 
-def role_named(name: str) -> MemberRole:
+def parse_member_role(name: str) -> MemberRole:
     """Parses a lowercase role name. Raises InvalidArgument if it is unknown."""
     named_role = next((role for role in MemberRole if role.name.lower() == name), None)
     if named_role is None:

@@ -87,8 +87,8 @@ class Sessions:
         self._removed.discard(session)
         self._dirty.add(session)
 
-    def recall(self, session: int, sequence: int, lowest: int, index: LogIndex) -> bytes | None:
-        """Returns the stored outcome. On None, the caller must execute the command and then call `remember`.
+    def find_outcome(self, session: int, sequence: int, lowest: int, index: LogIndex) -> bytes | None:
+        """Returns the stored outcome. On None, the caller must execute the command and then call `store_outcome`.
 
         Raises Conflict meta.session_expired (unknown here: nothing was executed under this sequence that still
         counts) or meta.sequence_acknowledged, Busy meta.session_window.
@@ -108,7 +108,7 @@ class Sessions:
             raise Busy("meta.session_window", f"a session can have at most {WINDOW_MAX} pending commands")
         return row.results.get(sequence)
 
-    def remember(self, session: int, sequence: int, outcome: bytes) -> None:
+    def store_outcome(self, session: int, sequence: int, outcome: bytes) -> None:
         self._sessions[session].results[sequence] = outcome
         self._dirty.add(session)
 
@@ -137,7 +137,7 @@ class Sessions:
         self._removed.add(session)
 
 
-def absorb(tx: Tx, rows: Iterable[Row]) -> None:
+def merge_sessions(tx: Tx, rows: Iterable[Row]) -> None:
     """Merges in another shard's sessions. A session that both shards inherited keeps the outcomes of both."""
     for session, used, lowest, results in rows:
         own = tx.row("SELECT used, lowest, results FROM sessions WHERE session = ?", (session,)) or (0, 0, _encode({}))

@@ -177,7 +177,7 @@ _EVENTS = {
 }
 
 
-def reworded_error(error: DwError) -> DwError:
+def reword_error(error: DwError) -> DwError:
     """Returns a copy of a command's refusal, with the message and hint that users should see."""
     message, hint = _reword(error.message, _MESSAGES), _reword(error.hint, _HINTS)
     if error.code == "iam.limit":  # stored as Busy, whose exit code would tell scripts to retry in vain
@@ -185,7 +185,7 @@ def reworded_error(error: DwError) -> DwError:
     return type(error)(error.code, message, hint=hint, **error.fields)
 
 
-def reworded_event(kind: str, text: str) -> str:
+def reword_event(kind: str, text: str) -> str:
     """Returns the text that users should see for a stored event."""
     return _reword(text, _EVENTS.get(kind, {}))
 

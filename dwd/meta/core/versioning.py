@@ -25,7 +25,7 @@ def apply(tx: Tx, known: Versions, active: int, command: SetVersion | MigrationC
             _raise_version(tx, known, active, command, at)
         case LowerVersion():
             _require_next(active, command.version, step=-1)
-            steps.descend(tx, known.migrations, active)
+            steps.downgrade_schema(tx, known.migrations, active)
         case MigrateRows():
             return backfill.migrate_rows(tx, known.migrations_of(active), command, at), active
         case _:
@@ -45,7 +45,7 @@ def _raise_version(tx: Tx, known: Versions, active: int, command: SetVersion, at
     if target > AUTOMATIC:
         if command.checksum not in {"", known.checksum(target)}:
             raise checksum_changed(f"a migration of version {target}", "the group's log")
-        steps.ascend(tx, known.migrations, target, by=command.by, at=at)
+        steps.upgrade_schema(tx, known.migrations, target, by=command.by, at=at)
         return
     try:
         known.upgrades[target](tx)

@@ -75,7 +75,7 @@ def _add_regions(tx: Tx) -> None:
     """Version 12 adds the control group's federation config and accounts, and shards' entries and conflict records."""
     shared_control.upgrade(tx)
     shared_shard.upgrade(tx)
-    versions.add_displaced(tx)
+    versions.create_conflict_tables(tx)
     strong.upgrade(tx)
 
 
@@ -112,7 +112,7 @@ UPGRADES: Mapping[int, Upgrade] = {
     7: remotes.upgrade,
     8: _add_quotas_and_classes,
     9: part_checksums.upgrade,
-    documents.RULES_VERSION: documents.judge_by_rules,
+    documents.RULES_VERSION: documents.upgrade_for_rules,
     classes.DEPOTS_VERSION: classes.add_restores,
     shared_shard.VERSION: _add_regions,
     records.VERSION: _add_recovery_tables,

@@ -36,7 +36,7 @@ class DiskReportWorker:
         topology = self._meta.view.topology_or_none()
         if topology is None or self._meta.version(CONTROL_GROUP) < VERSION:
             return Progress.IDLE
-        reported = {record.name: record.value for record in self._records.known(self._meta.view)}
+        reported = {record.name: record.value for record in self._records.read_local(self._meta.view)}
         name, shortage = hex_id(self._node), self._find_shortage()
         if shortage != reported.get(name):
             await (self._records.put(name, shortage) if shortage else self._records.remove(name))

@@ -194,26 +194,26 @@ class LeasedJob:
                 await self._meta.control(command, deadline=self._begin_proposal())
             self._lost = "has finished"
 
-    async def keep(self) -> None:
+    async def keep_alive(self) -> None:
         """Writes the pending report or renews the lease, if either is due. Raises LeaseLost."""
         self._require_lease()
         elapsed = self._clock.monotonic() - self._written_at
         if elapsed >= (self._options.report if self._changed else self._options.renew):
             await self._try_to_write()
 
-    async def give_back(self, *, seconds: float) -> None:
+    async def release_lease(self, *, seconds: float) -> None:
         """Releases the lease so that another node can resume immediately. Raises if the proposal fails."""
         self._require_lease()
         self._lost = "was released by this node"
         async with self._writing:
             await self._meta.control(self._build_report(lease_ms=0), deadline=self._clock.monotonic() + seconds)
 
-    def lose(self, why: str) -> None:
+    def mark_lease_lost(self, why: str) -> None:
         """Marks the lease as lost. `why` completes the sentence "job j142 ..."."""
         self._lost = self._lost or why
 
     @property
-    def lost(self) -> str:
+    def lost_reason(self) -> str:
         """The reason why the lease was lost, or an empty string while it is held."""
         if not self._lost and self._clock.monotonic() >= self._until:
             self._lost = "lost its lease: progress reports could not be committed"
@@ -225,7 +225,7 @@ class LeasedJob:
         return self._clock.monotonic() - self._last_active_at
 
     def _require_lease(self) -> None:
-        if self.lost:
+        if self.lost_reason:
             raise LeaseLost(FENCED, f"job {job_name(self.id)} {self._lost}")
 
     def _begin_proposal(self) -> float:
@@ -276,7 +276,7 @@ def _detect_lease_loss(job: LeasedJob) -> Iterator[None]:
     except Conflict as error:
         if error.code != FENCED:
             raise
-        job.lose("no longer runs on this node")
+        job.mark_lease_lost("no longer runs on this node")
         raise LeaseLost(error.code, error.message) from error
 
 

@@ -24,7 +24,7 @@ from dwd.meta.core.control.queries import GetJob
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.fencing import FENCED
 from dwd.meta.jobs.core.retries import NO_PROGRESS, PAUSED_KINDS, is_outage, is_transition
-from dwd.meta.jobs.core.spread import TURN_SECONDS, TURNS_MAX, leasable, turn_seconds
+from dwd.meta.jobs.core.spread import TURN_SECONDS, TURNS_MAX, can_lease, turn_seconds
 from dwd.meta.jobs.fencing import fence_shards
 from dwd.meta.jobs.kinds import JobKind, LeaseLost
 from dwd.meta.jobs.leased import JobOptions, LeasedJob
@@ -140,7 +140,7 @@ class JobRunner:
     def running(self) -> tuple[JobId, ...]:
         return tuple(self._running)
 
-    def watched(self) -> contextlib.ExitStack:
+    def register_gauges(self) -> contextlib.ExitStack:
         """Registers the gauges of the jobs on this node. Closing the returned stack unregisters them."""
 
         def progress() -> metrics.Reading:
@@ -165,9 +165,9 @@ class JobRunner:
         for job in self._running.values():
             row = rows_by_job.get(job.id)
             if row is None:
-                job.lose("has finished")
+                job.mark_lease_lost("has finished")
             elif row.epoch > job.fence.epoch:
-                job.lose(f"is {row.state.name.lower()}" if not row.runner else "is running on another node")
+                job.mark_lease_lost(f"is {row.state.name.lower()}" if not row.runner else "is running on another node")
 
     def _select_jobs_to_lease(self, rows: tuple[JobRow, ...]) -> list[JobRow]:
         """Returns the jobs whose lease this node should request now."""
@@ -176,7 +176,7 @@ class JobRunner:
         free = [
             row
             for row in rows
-            if row.kind in self._kinds and row.job not in self._running and leasable(row, self._node, now_ms, up)
+            if row.kind in self._kinds and row.job not in self._running and can_lease(row, self._node, now_ms, up)
         ]
         self._seen = {(row.job, row.epoch): self._seen.get((row.job, row.epoch), now) for row in free}
         return [
@@ -221,7 +221,7 @@ class JobRunner:
             body.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 _ = await asyncio.wait({body})
-            if not job.lost:
+            if not job.lost_reason:
                 await self._release_lease(job)
             del self._running[job.id]
 
@@ -232,14 +232,14 @@ class JobRunner:
             if body.done():
                 return
             try:
-                await job.keep()
+                await job.keep_alive()
             except LeaseLost:
                 pass
             except DwError as error:
                 _log.warning("job progress report rejected", job=job_name(job.id), error=str(error))
-            if job.lost:
+            if job.lost_reason:
                 _LOST.add(kind=job.kind)
-                _log.info("job no longer runs on this node", job=job_name(job.id), kind=job.kind, why=job.lost)
+                _log.info("job no longer runs on this node", job=job_name(job.id), kind=job.kind, why=job.lost_reason)
                 return
             if job.admitted and await self._find_missing_permission(job):
                 return  # the next runner waits for that permission
@@ -259,7 +259,7 @@ class JobRunner:
         _LOST.add(kind=job.kind)
         try:
             async with asyncio.timeout(GIVE_BACK_SECONDS):
-                await job.give_back(seconds=GIVE_BACK_SECONDS)
+                await job.release_lease(seconds=GIVE_BACK_SECONDS)
         except (DwError, TimeoutError) as error:
             _log.info("cannot release job; its lease will expire", job=job_name(job.id), error=str(error))
         else:
@@ -345,7 +345,7 @@ class JobRunner:
             _log.warning("pausing a job that keeps failing", job=job_name(job.id), kind=job.kind, error=str(failure))
             with contextlib.suppress(DwError):  # the next runner tries again
                 _ = await job.control(AskJob(job=job.id, wish=JobWish.PAUSE))
-                job.lose("is paused")
+                job.mark_lease_lost("is paused")
             return
         try:
             await self._retry(job, lambda: job.finish(state, failure), may_give_up=False)

@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, Iterable, Mapping
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import JobId, job_name
-from dwd.base.job_arguments import with_plain_values
+from dwd.base.job_arguments import normalize_values
 from dwd.base.remarks import without_secrets
 from dwd.meta.core.control.commands import AskJob, CreateJob
 from dwd.meta.core.control.job_rows import JobRow, JobWish, arguments_of, plan_hash
@@ -100,7 +100,7 @@ class JobStore:
 
     def _encode_arguments(self, kind: str, arguments: Mapping[str, str]) -> dict[str, str]:
         """Converts the arguments to the form stored in the job's row."""
-        return _redact_reason(with_plain_values(kind, arguments, self._clock.unix_ms()))
+        return _redact_reason(normalize_values(kind, arguments, self._clock.unix_ms()))
 
     async def page(
         self, *, over: bool, kind: str = "", before: JobId = NEWEST, limit: int, deadline: float
@@ -127,7 +127,7 @@ class JobStore:
         changed = asyncio.Event()
         stop = self._meta.view.watch(changed.set, frozenset({Part.JOBS}))
         try:
-            while not last.over and self._clock.monotonic() < deadline:
+            while not last.is_finished and self._clock.monotonic() < deadline:
                 row = self._meta.view.job(job)
                 if row is not None and (row.updated, row.epoch) > (last.updated, last.epoch):
                     last = row

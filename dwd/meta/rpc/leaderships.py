@@ -5,7 +5,7 @@ from __future__ import annotations
 from dwd.base.clock import Clock
 from dwd.base.ids import GroupId, NodeId
 from dwd.meta.core.leaderships import Leading, LedGroup
-from dwd.meta.leaderships import LeadingHost, leading_here
+from dwd.meta.leaderships import LeadingHost, get_local_leaderships
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
 from dwd.pb.meta.v1 import meta_pb2, meta_pb2_grpc
@@ -22,7 +22,7 @@ class GrpcLeaderships:
 
     async def tell(self, node: NodeId, *, seconds: float) -> Leading:
         if node == self._node:
-            return leading_here(self._host)
+            return get_local_leaderships(self._host)
         request = meta_pb2.TellLeadershipsRequest()
         reply = await call(self._stub(node).TellLeaderships, request, seconds=seconds, mutation=False)
         return decode_leading(reply)

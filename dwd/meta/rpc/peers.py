@@ -63,7 +63,7 @@ class GrpcPeers:
         return result
 
     def leader_changed(self, group: GroupId, leader: NodeId) -> None:
-        for node, link in self._links.known():
+        for node, link in self._links.list_streams():
             if node != leader:
                 link.give_up_groups({group}, "the group has a new leader")
 
@@ -81,7 +81,7 @@ class GrpcPeers:
             link.admit(GroupId(request.group))
             reply = await link.ask(request, size=size, deadline=deadline, tag=None)
             if span is not None:
-                span.adopt(reply.spans, node=node)
+                span.attach_remote_spans(reply.spans, node=node)
             if reply.WhichOneof("body") == "error":
                 raise wire.decode(reply.error)
         return reply
@@ -95,7 +95,7 @@ class _Link(RpcClient[meta_pb2.Request, meta_pb2.Reply, None, Any]):
             call: Any = meta_pb2_grpc.MetaStub(channel).Exchange()
             return GrpcStream(call)
 
-        pause = partial(gaps.seconds_for, node)
+        pause = partial(gaps.get_pause_seconds, node)
         super().__init__(
             connect, _Batches(), clock, unanswered=_build_no_answer_error, heard=self._record_reply, pause=pause
         )
@@ -107,7 +107,7 @@ class _Link(RpcClient[meta_pb2.Request, meta_pb2.Reply, None, Any]):
         """Raises Unavailable if the group is unresponsive and already has a pending request. Call it before each
         request.
         """
-        if self._silence.includes(group) and any(pending.request.group == group for pending in self._iter_pending()):
+        if self._silence.is_silent(group) and any(pending.request.group == group for pending in self._iter_pending()):
             raise Unavailable("meta.peer_silent", "the node is not responding for this group", group=group)
         if self._silence_timer is None:
             self._silence_timer = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._fail_unresponsive)
@@ -122,9 +122,9 @@ class _Link(RpcClient[meta_pb2.Request, meta_pb2.Reply, None, Any]):
 
     def _record_reply(self, pending: _PendingRequest | None) -> None:
         if pending is None:
-            self._silence.over()
+            self._silence.record_late_reply()
         else:
-            self._silence.heard(GroupId(pending.request.group), self._clock.monotonic())
+            self._silence.record_reply(GroupId(pending.request.group), self._clock.monotonic())
 
     def _fail_unresponsive(self) -> None:
         """Fails the requests for unresponsive groups, and reschedules itself while any request is pending."""
@@ -133,7 +133,9 @@ class _Link(RpcClient[meta_pb2.Request, meta_pb2.Reply, None, Any]):
         if not waiting:
             return
         # An overloaded node answers late, and requests that were given up would reach it a second time.
-        if not self._is_only_slow() and (silent := self._silence.fallen(waiting, self._clock.monotonic())):
+        if not self._is_only_slow() and (
+            silent := self._silence.detect_silent_groups(waiting, self._clock.monotonic())
+        ):
             self.give_up_groups(silent, "timed out")
         self._silence_timer = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._fail_unresponsive)
 
@@ -177,20 +179,20 @@ class Silence:
         self._heard: dict[GroupId, float] = {}
         self._silent: set[GroupId] = set()
 
-    def heard(self, group: GroupId, now: float) -> None:
+    def record_reply(self, group: GroupId, now: float) -> None:
         """Records a reply for the group."""
         self._heard[group] = now
         self._silent.discard(group)
 
-    def over(self) -> None:
+    def record_late_reply(self) -> None:
         """Records a late reply to an abandoned request, which shows that the peer is only slow."""
         self._silent.clear()
 
-    def includes(self, group: GroupId) -> bool:
+    def is_silent(self, group: GroupId) -> bool:
         """Returns whether the group is silent on this peer."""
         return group in self._silent
 
-    def fallen(self, waiting: Iterable[tuple[GroupId, float]], now: float) -> set[GroupId]:
+    def detect_silent_groups(self, waiting: Iterable[tuple[GroupId, float]], now: float) -> set[GroupId]:
         """Marks and returns the silent groups. `waiting` has each request's group and send time, oldest first."""
         oldest: dict[GroupId, float] = {}
         for group, since in waiting:

@@ -25,7 +25,7 @@ from dwd.meta import codec
 from dwd.meta.admission import check_proposal
 from dwd.meta.core.outcome import encode_outcome
 from dwd.meta.core.proposal_batch import is_batch
-from dwd.meta.leaderships import LeadingHost, leading_here
+from dwd.meta.leaderships import LeadingHost, get_local_leaderships
 from dwd.meta.local import LocalGroups
 from dwd.meta.rpc.leaderships import encode_leading
 from dwd.meta.state_check import StateChecker
@@ -74,7 +74,7 @@ class MetaService(meta_pb2_grpc.MetaServicer):
 
     async def _exchange(self, context: Any) -> None:
         _require_node(context)
-        pause = partial(self._gaps.seconds_for, caller_node(context))
+        pause = partial(self._gaps.get_pause_seconds, caller_node(context))
         requests = _Requests(self._local, self._clock)
         carrier: GrpcServed[Any] = GrpcServed(context)
         async with Tasks("meta.exchange", _log_task_failure) as tasks:
@@ -104,7 +104,7 @@ class MetaService(meta_pb2_grpc.MetaServicer):
         self, request: meta_pb2.TellLeadershipsRequest, context: Any
     ) -> meta_pb2.TellLeadershipsReply:
         _require_node(context)
-        return encode_leading(leading_here(self._host))
+        return encode_leading(get_local_leaderships(self._host))
 
     async def HandOver(self, request: meta_pb2.HandOverRequest, context: Any) -> meta_pb2.HandOverReply:
         _require_node(context)
@@ -137,7 +137,7 @@ class _Requests:
 
     def handle(self, calls: Sequence[Call[meta_pb2.Request]], stream: _Stream) -> None:
         for call in calls:
-            stream.carry_out(
+            stream.respond_in_task(
                 call, partial(self._reply_with_trace if call.request.traced else self._reply, call.request)
             )
 

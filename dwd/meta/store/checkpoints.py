@@ -12,7 +12,7 @@ from contextlib import suppress
 import apsw
 
 from dwd.base.errors import Busy, NoSpace, StorageFailed
-from dwd.meta.store.database import PAGE_BYTES, translated
+from dwd.meta.store.database import PAGE_BYTES, translate_db_errors
 from dwd.runtime.failed_syncs import skip_closing_checkpoint
 
 
@@ -36,7 +36,7 @@ class Checkpointer:
             raise self._failure
         mode = apsw.SQLITE_CHECKPOINT_TRUNCATE if truncate else apsw.SQLITE_CHECKPOINT_RESTART
         try:
-            with translated("creating a checkpoint"):
+            with translate_db_errors("creating a checkpoint"):
                 try:
                     self._connection.wal_checkpoint(mode=mode)
                 except apsw.BusyError:

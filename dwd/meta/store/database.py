@@ -34,8 +34,8 @@ from dwd.raft.core.types import EMPTY_CONFIGURATION, SnapshotMeta
 from dwd.runtime import portable
 from dwd.runtime.failed_syncs import skip_closing_checkpoint
 from dwd.runtime.pinned_package import read_data
-from dwd.runtime.sqlite_errors import short_of
-from dwd.runtime.system_errors import shortage
+from dwd.runtime.sqlite_errors import find_exhaustion_errno
+from dwd.runtime.system_errors import build_shortage_error
 
 PAGE_BYTES = 4_096
 SCHEMA_VERSION = 1
@@ -52,7 +52,7 @@ WAL_BYTES_KEPT = 64 * 1024 * 1024
 
 
 @contextmanager
-def translated(doing: str) -> Iterator[None]:
+def translate_db_errors(doing: str) -> Iterator[None]:
     """Converts SQLite errors raised in the block to DwError."""
     try:
         yield
@@ -69,9 +69,9 @@ def as_dw_error(error: apsw.Error, doing: str) -> DwError:
         return Busy(
             "meta.database_locked", f"the database was locked by another process while {doing}", hint="try again"
         )
-    resource = short_of(error)
+    resource = find_exhaustion_errno(error)
     if resource is not None:
-        return shortage(resource, doing)
+        return build_shortage_error(resource, doing)
     if isinstance(error, (apsw.IOError, apsw.CantOpenError, apsw.ReadOnlyError, apsw.LockedError)):
         return StorageFailed("meta.database_failed", f"database error ({error}) while {doing}")
     return InvariantViolation(f"a statement failed unexpectedly ({error}) while {doing}")
@@ -279,7 +279,7 @@ def read_position(connection: apsw.Connection) -> SnapshotMeta:
     )
 
 
-def applied_in(path: Path, vfs: str) -> int:
+def read_applied_index(path: Path, vfs: str) -> int:
     """Returns the log index that a database has applied, or 0 if it cannot be read."""
     try:
         connection = connect(path, vfs=vfs)

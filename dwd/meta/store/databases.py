@@ -26,7 +26,7 @@ from dwd.meta.core.shard.resharding.bounds import Bounds
 from dwd.meta.core.tx import At
 from dwd.meta.core.versions import KNOWN, OLDEST, Versions
 from dwd.meta.store import database
-from dwd.meta.store.database import SqliteTx, translated
+from dwd.meta.store.database import SqliteTx, translate_db_errors
 from dwd.meta.store.delegating_machine import ChooseProcess, DelegatingMachine
 from dwd.meta.store.generations import Generations
 from dwd.meta.store.machine import SqliteMachine
@@ -39,7 +39,7 @@ from dwd.raft.core.configuration_codec import decode_configuration
 from dwd.raft.core.types import SnapshotMeta
 from dwd.raft.ports import StateMachine
 from dwd.runtime.files import Files
-from dwd.runtime.threads import started_pool
+from dwd.runtime.threads import start_thread_pool
 
 READERS_MAX = 64
 """The most groups with open read connections. Beyond it the oldest close, and reopen on their next read."""
@@ -91,7 +91,7 @@ class Databases:
         self._readers: dict[GroupId, tuple[SqliteMachine, Readers]] = {}
         self._started_unix_ms = started_unix_ms
         self._just_made: set[GroupId] = set()
-        self._threads = started_pool(THREADS, "meta-read")
+        self._threads = start_thread_pool(THREADS, "meta-read")
         self._watchers: list[OnChanged] = []
         self._loop: asyncio.AbstractEventLoop | None = None
 
@@ -143,7 +143,7 @@ class Databases:
         """Durably creates a child shard's database for `Host.found`. Consumes the copies of its parents."""
         position = make_child(copies, resharding, child, vfs=self._vfs, versions=self._versions)
         generations = Generations(folder_of(self._root, child), self._files)
-        path = generations.prepare()
+        path = generations.create_next()
         self._files.rename(copies[0], path)
         generations.make_live(path)
         for copy in copies[1:]:
@@ -156,7 +156,7 @@ class Databases:
         """Writes a copy of the group's database. It blocks. Raises Unavailable, NoSpace, StorageFailed, Corrupt."""
         self._machine(group).copy_snapshot(target)
 
-    def fit(self, free_bytes: int) -> None:
+    def limit_wal_size(self, free_bytes: int) -> None:
         """Limits the WALs of the open databases to a quarter of the disk's free space."""
         self._wal_bytes_max = max(MIB, free_bytes // 4 // min(len(self._machines) or 1, READERS_MAX))
 
@@ -178,7 +178,7 @@ class Databases:
         machine = self._machines.get(group)
         return OLDEST if machine is None else machine.version()
 
-    def live_number(self, group: GroupId) -> int:
+    def generation_number(self, group: GroupId) -> int:
         """Returns a number that rises whenever another file becomes the group's database, or 0. Thread-safe."""
         machine = self._machines.get(group)
         return 0 if machine is None else machine.live.number
@@ -265,7 +265,7 @@ def make_child(
     Invariant: the child depends only on the parents' rows, not on how far a replica's log has advanced since. Every
     replica therefore builds the same database.
     """
-    with translated("creating a new shard"), ExitStack() as stack:
+    with translate_db_errors("creating a new shard"), ExitStack() as stack:
         parents = [stack.enter_context(closing(database.connect(path, vfs=vfs))) for path in copies]
         ends = [_read_closing_position(parent, resharding) for parent in parents]
         first = SnapshotMeta(
@@ -303,7 +303,7 @@ def _split(copy: apsw.Connection, resharding: Resharding, child: GroupId, first:
     with copy:
         split.become_child(SqliteTx(copy), bounds, resharding.cut)
         _assign_to_child(copy, child, first)
-        hasher.hand_to(child)
+        hasher.set_group(child)
         hasher.store(first)
 
 
@@ -324,7 +324,7 @@ def _merge(
     right.close()
     left.execute("ATTACH ? AS other", (str(right_path),))
     with left:
-        index = merge.absorb(SqliteTx(left), Bounds(resharding.start, resharding.end), resharding.cut, at)
+        index = merge.merge_right_parent(SqliteTx(left), Bounds(resharding.start, resharding.end), resharding.cut, at)
         first = SnapshotMeta(index=index, term=after.term, stamp=after.stamp, configuration=after.configuration)
         _assign_to_child(left, GroupId(resharding.id), first)
         left.execute("DELETE FROM main.state_hash")  # recomputed from the rows on the next open

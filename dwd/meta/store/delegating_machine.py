@@ -156,7 +156,7 @@ class DelegatingMachine(SqliteMachine):
         self._end_delegation()
         self._require_sound()
         applied = self._position.index
-        with database.translated("opening the database"):
+        with database.translate_db_errors("opening the database"):
             connection = database.connect(self._live.path, vfs=self._vfs)
             try:
                 self._load_state(connection)

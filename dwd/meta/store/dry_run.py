@@ -19,7 +19,7 @@ from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.tx import At
 from dwd.meta.core.versions import Versions
 from dwd.meta.store import database
-from dwd.meta.store.database import SqliteTx, translated
+from dwd.meta.store.database import SqliteTx, translate_db_errors
 from dwd.runtime.pacing import Pacer
 
 BATCH_ROWS = 500
@@ -41,7 +41,7 @@ def dry_run_migrations(
     copy: Path, known: Versions, target: int, *, clock: Clock, stop: threading.Event
 ) -> DryRunResult:
     """Migrates the copy to `target`. Blocks. Raises NoSpace, StorageFailed, and Unavailable once `stop` is set."""
-    with translated("running a migration dry run"), closing(apsw.Connection(str(copy))) as connection:
+    with translate_db_errors("running a migration dry run"), closing(apsw.Connection(str(copy))) as connection:
         connection.execute("PRAGMA journal_mode = TRUNCATE; PRAGMA synchronous = OFF").fetchall()
         connection.pragma("trusted_schema", "OFF")  # as in a replica, where it limits what triggers may call
         connection.set_progress_handler(stop.is_set, 100_000)
@@ -49,15 +49,15 @@ def dry_run_migrations(
         at, stepper = At(index=position.index, stamp=position.stamp), Stepper(known, target, batch_rows=BATCH_ROWS)
         rows, seconds, pacer = 0, 0.0, Pacer(PACE)
         try:
-            if applied_table.scope_of(tx) is Scope.SHARD and bounds.trimming_to(tx):
+            if applied_table.scope_of(tx) is Scope.SHARD and bounds.read_trim_bounds(tx):
                 tx.run("DELETE FROM trimming")  # backfills wait for a trim, which never runs here
             while not stop.is_set() and (command := stepper.next(state := applied_table.read(tx))):
                 began = clock.monotonic()
                 try:
                     rows += versioning.apply(tx, known, state.version, command, at)[0].count
-                    stepper.passed()
+                    stepper.record_success()
                 except Conflict as error:
-                    if not stepper.narrows(command, error):
+                    if not stepper.shrink_failed_batch(command, error):
                         return DryRunResult(rows=rows, seconds=seconds, fault=_describe_failure(error))
                 step_seconds = clock.monotonic() - began
                 seconds += step_seconds

@@ -49,7 +49,7 @@ class Generations:
         paths = [self._directory / name / DATABASE for name in self._names() if _NAME.fullmatch(name) is not None]
         return [path for path in paths if self._files.exists(path)]
 
-    def prepare(self) -> Path:
+    def create_next(self) -> Path:
         """Creates the directory of the next generation, and returns the path for its database."""
         self._files.make_directory(self._directory)
         numbers = [int(match.group(1)) for name in self._names() if (match := _NAME.fullmatch(name))]
@@ -90,7 +90,7 @@ class Generations:
         path = self._require_live().parent / QUARANTINE
         self._files.write_durably(path, reason.encode())
 
-    def quarantined(self) -> str | None:
+    def quarantine_reason(self) -> str | None:
         path = self._require_live().parent / QUARANTINE
         return self._files.read(path).decode(errors="replace") if self._files.exists(path) else None
 

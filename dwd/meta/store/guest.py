@@ -20,7 +20,7 @@ from dwd.meta.store.machine import Live
 from dwd.meta.store.meter import Meter
 from dwd.meta.store.reader import THREADS, Readers
 from dwd.runtime.files import Files
-from dwd.runtime.threads import started_pool
+from dwd.runtime.threads import start_thread_pool
 
 
 class GuestDatabases:
@@ -28,7 +28,7 @@ class GuestDatabases:
 
     def __init__(self, root: Path, files: Files) -> None:
         self._root, self._files = root, files
-        self._threads = started_pool(THREADS, "meta-read")
+        self._threads = start_thread_pool(THREADS, "meta-read")
         self.meter = Meter()
         self._numbers: dict[GroupId, int] = {}
         self._readers: dict[GroupId, Readers] = {}
@@ -36,22 +36,22 @@ class GuestDatabases:
         self.sound: dict[GroupId, int] = {}
         """The active version of each group that has a working replica here."""
 
-    def follow(self, group: GroupId, number: int) -> None:
-        """Records the group's `Databases.live_number` and closes outdated readers. Numbers may arrive out of order."""
+    def update_generation(self, group: GroupId, number: int) -> None:
+        """Records the group's `Databases.generation_number` and closes outdated readers. Numbers may arrive out of order."""
         if number > self._numbers.get(group, 0):
             self._numbers[group] = number
             self._close(group)
 
-    def follow_all(self, groups: Mapping[GroupId, tuple[int, int]]) -> None:
+    def update_replicas(self, groups: Mapping[GroupId, tuple[int, int]]) -> None:
         """Replaces the set of working replicas. `groups` maps each to its live number and active version."""
         self.sound = {group: version for group, (_, version) in groups.items()}
         for group in self._numbers.keys() - groups.keys():
             del self._numbers[group]
             self._close(group)
         for group, (number, _) in groups.items():
-            self.follow(group, number)
+            self.update_generation(group, number)
 
-    def changed(self, parts: frozenset[Part]) -> None:
+    def notify_watchers(self, parts: frozenset[Part]) -> None:
         """Tells the watchers that the daemon has changed these parts of the control group."""
         for callback in self._watchers:
             callback(parts)

@@ -31,7 +31,7 @@ from dwd.meta.core.tx import At
 from dwd.meta.core.versions import KNOWN, Versions
 from dwd.meta.store import database
 from dwd.meta.store.checkpoints import Checkpointer
-from dwd.meta.store.database import SqliteTx, translated
+from dwd.meta.store.database import SqliteTx, translate_db_errors
 from dwd.meta.store.generations import Generations
 from dwd.meta.store.meter import Meter
 from dwd.meta.store.mirrors import Mirrors
@@ -122,7 +122,7 @@ class SqliteMachine:
         self._at = EMPTY_SNAPSHOT
         """The log position of the command being applied."""
         self._opened: _Open | None = None
-        with translated("opening the database"):
+        with translate_db_errors("opening the database"):
             path = self._generations.live() or create_first(self._generations, cluster, group, versions.oldest, vfs)
             self._recover_files(path)
             connection = database.connect(path, vfs=vfs)
@@ -156,7 +156,7 @@ class SqliteMachine:
         self._batch.clear()
         try:
             self._open.checkpointer.limit_wal()
-            with translated("applying"):
+            with translate_db_errors("applying"):
                 self._connection.execute("BEGIN IMMEDIATE")
                 try:
                     position, outcomes = self._apply_all(entries)
@@ -185,12 +185,12 @@ class SqliteMachine:
         return self._position.index if self._open.checkpointer.run() else None
 
     @contextmanager
-    def writing(self, doing: str) -> Iterator[tuple[apsw.Connection, Checkpointer]]:
+    def borrow_connection(self, doing: str) -> Iterator[tuple[apsw.Connection, Checkpointer]]:
         """Lends the writer's connection for work that changes no row. A closed database is closed again afterwards."""
         self._require_sound()
         was_closed, opened = self._opened is None, self._open
         try:
-            with translated(doing):
+            with translate_db_errors(doing):
                 yield opened.connection, opened.checkpointer
         except StorageFailed as error:
             opened.checkpointer.note_failure(error)
@@ -203,7 +203,7 @@ class SqliteMachine:
             live = self._live
             self._require_sound()
             try:
-                with translated("copying the database"):
+                with translate_db_errors("copying the database"):
                     return copy_database(live.path, target, vfs=self._vfs)
             except (Corrupt, StorageFailed):
                 if self._live.number == live.number:  # otherwise a snapshot replaced the source
@@ -212,14 +212,14 @@ class SqliteMachine:
     def install_snapshot(self, source: Path, expected: SnapshotMeta) -> None:
         if not self._files.exists(source):
             raise NotFound("meta.no_snapshot", f"{source} does not exist")
-        with translated("verifying a snapshot"):
+        with translate_db_errors("verifying a snapshot"):
             verify_snapshot(source, expected, self._cluster, self._group, self._versions, self._vfs)
-        path = self._generations.prepare()
+        path = self._generations.create_next()
         self._files.rename(source, path)
         connection: apsw.Connection | None = None
         try:
             self._generations.sync(path)
-            with translated("opening the installed snapshot"):
+            with translate_db_errors("opening the installed snapshot"):
                 connection = database.connect(path, vfs=self._vfs)
                 _ = database.read_position(connection)  # now it holds all descriptors that it needs
             self._generations.point_to(path)
@@ -228,7 +228,7 @@ class SqliteMachine:
                 connection.close()
             self._files.rename(path, source)  # allows a retry
             raise
-        with translated("opening the installed snapshot"):
+        with translate_db_errors("opening the installed snapshot"):
             self.close()
             self._load(connection, path)
         self._damaged = None
@@ -241,12 +241,12 @@ class SqliteMachine:
         if index is None or (newest is not None and newest.index == index):
             return newest
         self._require_sound()
-        with translated("looking up a checkpoint"):
-            return self._opened_hasher.recorded(index)
+        with translate_db_errors("looking up a checkpoint"):
+            return self._opened_hasher.find_checkpoint(index)
 
     def scan(self, rows_max: int) -> Scan:
         self._require_sound()
-        with translated("scanning the rows"):
+        with translate_db_errors("scanning the rows"):
             return self._opened_hasher.scan(rows_max, self._position)
 
     def quarantine(self, reason: str) -> None:
@@ -261,7 +261,7 @@ class SqliteMachine:
         if self.mirrors:
             return
         try:
-            with translated("closing the database"):
+            with translate_db_errors("closing the database"):
                 self._close()
         except StorageFailed as error:
             self._damaged = error  # reopening would retry the failed sync
@@ -283,7 +283,7 @@ class SqliteMachine:
     def _open(self) -> _Open:
         """The open database, which is reopened if it was closed while idle."""
         if self._opened is None:
-            with translated("opening the database"):
+            with translate_db_errors("opening the database"):
                 connection = database.connect(self._live.path, vfs=self._vfs)
                 self._hasher.attach(connection)
                 self._opened = self._begin(connection)
@@ -309,7 +309,7 @@ class SqliteMachine:
 
     def _load(self, connection: apsw.Connection, path: Path) -> None:
         self._live = Live(path=path, number=next(_numbers))
-        self._quarantined = self._generations.quarantined()
+        self._quarantined = self._generations.quarantine_reason()
         self._load_state(connection)
 
     def _load_state(self, connection: apsw.Connection) -> None:
@@ -323,7 +323,7 @@ class SqliteMachine:
         tx = SqliteTx(connection, self._hasher)
         control = ControlCommands(tx) if self._group == CONTROL_GROUP else None
         commands = control or (AuditCommands(tx) if self._group == AUDIT_GROUP else ShardCommands(tx))
-        engine = Engine(tx, commands, self._record_checkpoint, self._hasher.upgraded, versions=self._versions)
+        engine = Engine(tx, commands, self._record_checkpoint, self._hasher.switch_version, versions=self._versions)
         checkpointer = self._opened.checkpointer if self._opened else Checkpointer(connection, self._wal_bytes_max)
         return _Open(connection=connection, control=control, engine=engine, checkpointer=checkpointer)
 

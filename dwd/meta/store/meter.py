@@ -32,7 +32,7 @@ class Meter:
         self._traffic: defaultdict[GroupId, Traffic] = defaultdict(Traffic)
         self._lot = 0
 
-    def answered(self, group: GroupId, query: object, seconds: float) -> None:
+    def record_query(self, group: GroupId, query: object, seconds: float) -> None:
         """Counts a query that took `seconds` of CPU time."""
         kind = type(query)
         if kind in _KEYED or kind in _LISTINGS:
@@ -55,11 +55,11 @@ class Meter:
                 if type(command) in _KEYED:
                     self._sample_key(writes, command)
 
-    def absorb(self, counted: Mapping[GroupId, Traffic]) -> None:
+    def merge(self, counted: Mapping[GroupId, Traffic]) -> None:
         """Adds what the meter of another process has counted."""
         with self._lock:
             for group, traffic in counted.items():
-                self._traffic[group].absorb(traffic)
+                self._traffic[group].merge_from(traffic)
 
     def take(self, characters_max: float = math.inf) -> dict[GroupId, Traffic]:
         """Returns and resets the counts. Stops after the shard whose keys take the total past `characters_max`."""
@@ -68,7 +68,7 @@ class Meter:
             while self._traffic and characters_max > 0:
                 group = next(iter(self._traffic))
                 taken[group] = self._traffic.pop(group)
-                characters_max -= taken[group].reads.characters() + taken[group].writes.characters()
+                characters_max -= taken[group].reads.count_key_characters() + taken[group].writes.count_key_characters()
         return taken
 
     def has_more(self) -> bool:
@@ -76,4 +76,4 @@ class Meter:
 
     def _sample_key(self, tally: LoadSketch, keyed: Any) -> None:
         self._lot = (self._lot + _STRIDE) % LOTS
-        tally.note(f"{keyed.bucket}\0{keyed.key}", self._lot)
+        tally.record_operation(f"{keyed.bucket}\0{keyed.key}", self._lot)

@@ -17,7 +17,7 @@ import apsw
 from dwd.base.errors import DwError, NoSpace, StorageFailed
 from dwd.base.ids import GroupId
 from dwd.meta.store import database
-from dwd.meta.store.database import translated
+from dwd.meta.store.database import translate_db_errors
 from dwd.meta.store.generations import MIRROR
 from dwd.meta.store.online_copy import SPACE_LEFT_BYTES
 from dwd.runtime.files import Files
@@ -41,7 +41,7 @@ class Mirrors:
         """Copies some more pages. Returns whether all copies have caught up. Raises NoSpace, Busy, StorageFailed."""
         for child in children:
             backup = self._ensure_backup(child)
-            with translated("copying the database"):
+            with translate_db_errors("copying the database"):
                 backup.step(0)
                 behind = backup.remaining - 1
                 backup.step(min(behind, PAGES_A_STEP))
@@ -53,7 +53,7 @@ class Mirrors:
     def finish(self, child: GroupId) -> Path:
         """Completes an up-to-date copy and returns its path. The caller owns the file. Raises as `advance` does."""
         backup = self._ensure_backup(child)
-        with translated("copying the database"):
+        with translate_db_errors("copying the database"):
             backup.step()
             backup.finish()
             self._running.pop(child)[0].close()
@@ -71,7 +71,7 @@ class Mirrors:
     def _ensure_backup(self, child: GroupId) -> apsw.Backup:
         if child not in self._running:
             source = self._writer()
-            with translated("starting a copy of the database"):
+            with translate_db_errors("starting a copy of the database"):
                 for suffix in ("", "-wal", "-shm"):
                     if self._files.exists(leftover := Path(f"{self._path(child)}{suffix}")):
                         self._files.remove(leftover)

@@ -21,10 +21,10 @@ def create_first(generations: Generations, cluster: ClusterId, group: GroupId, v
     Raises Corrupt if an existing database has applied entries: it has lost its CURRENT file, and may be the last copy.
     """
     for path in generations.databases():
-        if database.applied_in(path, vfs) > 0:
+        if database.read_applied_index(path, vfs) > 0:
             raise Corrupt("meta.current_missing", f"{path} contains data, but the CURRENT file is missing")
     generations.sweep()
-    path = generations.prepare()
+    path = generations.create_next()
     with closing(database.connect(path, vfs=vfs, create=True)) as connection:
         database.create(connection, cluster=cluster, group=group, version=version)
         connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)

@@ -27,7 +27,7 @@ from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.resharding.commands import GetShardStanding
 from dwd.meta.core.tx import Reader
 from dwd.meta.store import database
-from dwd.meta.store.database import SqliteTx, translated
+from dwd.meta.store.database import SqliteTx, translate_db_errors
 from dwd.meta.store.machine import Live
 from dwd.meta.store.meter import Meter
 from dwd.raft.core.types import ZERO_INDEX
@@ -51,10 +51,10 @@ class GroupReader:
 
     def answer(self, query: Query[A], *, index_min: LogIndex) -> A:
         """Runs the query. Raises its errors, Corrupt, or Unavailable if the database is behind `index_min`."""
-        result: A = self.inside(lambda reader: _answer(self._group, reader, query), index_min=index_min)
+        result: A = self.run_in_transaction(lambda reader: _answer(self._group, reader, query), index_min=index_min)
         return result
 
-    def inside(self, work: Callable[[Reader], A], *, index_min: LogIndex) -> A:
+    def run_in_transaction(self, work: Callable[[Reader], A], *, index_min: LogIndex) -> A:
         """Runs `work` in one read transaction. Retries if it fails because the generation was replaced."""
         while True:
             number = self._live().number
@@ -66,7 +66,7 @@ class GroupReader:
                 self.close()
 
     def _run_transaction(self, work: Callable[[Reader], A], index_min: LogIndex) -> A:
-        with translated("reading"):
+        with translate_db_errors("reading"):
             connection, tx = self._open()
             connection.execute("BEGIN")
             try:
@@ -110,9 +110,9 @@ class Readers:
         self._idle: list[GroupReader] = []
         self._closed = False
 
-    def inside(self, work: Callable[[Reader], A], *, index_min: LogIndex = ZERO_INDEX) -> A:
+    def run_in_transaction(self, work: Callable[[Reader], A], *, index_min: LogIndex = ZERO_INDEX) -> A:
         """Runs `work`, which must be short, in a read transaction on the event loop."""
-        return self._loop_reader.inside(work, index_min=index_min)
+        return self._loop_reader.run_in_transaction(work, index_min=index_min)
 
     async def answer(self, query: Query[A], *, index_min: LogIndex) -> A:
         if not isinstance(query, _LONG):
@@ -133,7 +133,7 @@ class Readers:
     def _answer_and_meter(self, reader: GroupReader, query: Query[A], index_min: LogIndex) -> A:
         began = thread_time()
         result = reader.answer(query, index_min=index_min)
-        self._meter.answered(self._group, query, thread_time() - began)
+        self._meter.record_query(self._group, query, thread_time() - began)
         return result
 
     def _put_back(self, reader: GroupReader, done: asyncio.Future[Any]) -> None:
@@ -148,12 +148,12 @@ class Readers:
 def _answer(group: GroupId, reader: Reader, query: Query[Any]) -> Any:
     if isinstance(query, _OF_EVERY_GROUP):
         if group_kind(group) == "shard" and bounds.is_closed(reader):
-            raise bounds.closed()
+            raise bounds.make_closed_error()
         return applied_table.answer(reader, query)
     if group == CONTROL_GROUP:
         return control_read.answer(reader, query)
     if group == AUDIT_GROUP:
         return trail_read.answer(reader, query)
     if not isinstance(query, GetShardStanding) and bounds.is_closed(reader):
-        raise bounds.closed()
+        raise bounds.make_closed_error()
     return shard_answer.answer(reader, query)

@@ -123,7 +123,7 @@ class StateHasher:
         )
         self.newest = None if newest is None else _parse_checkpoint(newest)
 
-    def upgraded(self, version: int) -> None:
+    def switch_version(self, version: int) -> None:
         """Switches to a new active version, and recomputes the sums of tables whose schema changed.
 
         The hook does not report the rows that a schema change affects.
@@ -139,7 +139,7 @@ class StateHasher:
         self._scan = None
         self._scanned.clear()
 
-    def hand_to(self, group: int) -> None:
+    def set_group(self, group: int) -> None:
         """Changes the group ID that the digest includes, from the next `store` on."""
         self._group = group
 
@@ -176,7 +176,7 @@ class StateHasher:
         digest.update(sums)
         return digest.digest()
 
-    def recorded(self, index: LogIndex) -> StateHash | None:
+    def find_checkpoint(self, index: LogIndex) -> StateHash | None:
         row = self._fetch_one("SELECT log_index, definition, digest FROM checkpoints WHERE log_index = ?", (index,))
         return None if row is None else _parse_checkpoint(row)
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 from dwd.meta.store import database
-from dwd.meta.store.database import PAGE_BYTES, translated
+from dwd.meta.store.database import PAGE_BYTES, translate_db_errors
 from dwd.meta.store.generations import MIRROR
 from dwd.meta.store.machine import SqliteMachine
 
@@ -53,7 +53,7 @@ def vacuum(machine: SqliteMachine, *, urgent: bool, spare_bytes: int, vfs: str =
 
 def vacuum_in_place(machine: SqliteMachine, *, urgent: bool, spare_bytes: int) -> VacuumResult | None:
     """Takes one step as `vacuum` does, but returns None if the database should be rewritten."""
-    with machine.writing("vacuuming the database") as (connection, checkpointer):
+    with machine.borrow_connection("vacuuming the database") as (connection, checkpointer):
         size, free = database.size(connection), connection.pragma("freelist_count") * PAGE_BYTES
         excess = free - (0 if urgent else size * FREE_SHARE_KEPT)
         has_excess = excess >= PAGES_A_STEP * PAGE_BYTES
@@ -75,7 +75,10 @@ def vacuum_in_place(machine: SqliteMachine, *, urgent: bool, spare_bytes: int) -
 def _rewrite(machine: SqliteMachine, vfs: str) -> None:
     copy = machine.live.path.parent.with_name(f"{MIRROR}vacuum.db")  # the next start removes files with this prefix
     try:
-        with translated("rewriting the database"), closing(database.connect(machine.live.path, vfs=vfs)) as source:
+        with (
+            translate_db_errors("rewriting the database"),
+            closing(database.connect(machine.live.path, vfs=vfs)) as source,
+        ):
             source.pragma("auto_vacuum", "INCREMENTAL")
             source.execute("VACUUM INTO ?", (str(copy),))
         machine.install_snapshot(copy, machine.position())

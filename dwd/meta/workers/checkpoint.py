@@ -95,7 +95,7 @@ class CheckpointWorker:
     @property
     def quiet_seconds(self) -> float:
         host, due_at = self._host, math.inf
-        if self._checker.to_rescan or any(map(self._checker.rot_of, host.groups())):
+        if self._checker.to_rescan or any(map(self._checker.get_corruption, host.groups())):
             return 0.0
         for group, watch in self._watched.items():
             if host.serves(group) and (watch.open or not host.leads(group)):
@@ -128,7 +128,7 @@ class CheckpointWorker:
         """Returns False for a healthy follower, which has no work. This avoids building its costly status."""
         if self._host.leads(group) or group in self._watched or group in self._checker.to_rescan:
             return True
-        return not self._host.serves(group) or self._checker.rot_of(group) is not None
+        return not self._host.serves(group) or self._checker.get_corruption(group) is not None
 
     def _rescan_after_quarantine(self, status: GroupStatus) -> None:
         """Triggers a full scan once a quarantined replica's state has been replaced."""
@@ -139,7 +139,7 @@ class CheckpointWorker:
             self._rescan()
 
     async def _report_corruption(self, status: GroupStatus) -> None:
-        rot = self._checker.rot_of(status.group)
+        rot = self._checker.get_corruption(status.group)
         if rot is None or status.quarantined is not None or not status.leader_node:
             return
         if status.leader_node == self._node:

@@ -17,7 +17,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, hex_id, stamp_ms
 from dwd.meta.client import MetaClient
-from dwd.meta.core.absences import FAILOVER_JOBS, not_leading
+from dwd.meta.core.absences import FAILOVER_JOBS, barred_from_leading
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.meta.core.leaderships import Leading, Move, plan_moves
 from dwd.meta.leaderships import Leaderships
@@ -105,7 +105,7 @@ class LeadershipWorker:
 
     def _find_eligible_nodes(self) -> frozenset[NodeId]:
         active = frozenset(row.node for row in self._list_stable_nodes() if row.standing is NodeStanding.ACTIVE)
-        return active - not_leading(self._client.view.topology(), self._clock.unix_ms())
+        return active - barred_from_leading(self._client.view.topology(), self._clock.unix_ms())
 
     def _list_stable_nodes(self) -> list[NodeRow]:
         """Returns the nodes that have been up for SETTLE_SECONDS. Other nodes neither gain nor lose leaderships."""

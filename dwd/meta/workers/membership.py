@@ -18,7 +18,7 @@ from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, NodeId, R
 from dwd.meta.core.audit.commands import FOUNDED_KIND
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, NodeRow
-from dwd.meta.core.membership import LeaderView, Step, StepChange, next_step, wanted
+from dwd.meta.core.membership import LeaderView, Step, StepChange, compute_target_members, next_step
 from dwd.meta.view import ControlView
 from dwd.raft.core.types import ChangeKind, Configuration, ConfigurationChange, JointChange, Member, MemberRole
 from dwd.raft.status import GroupStatus
@@ -138,7 +138,7 @@ class MembershipWorker:
     def _is_resharded(self, group: GroupId) -> bool:
         """Returns whether the group is a replaced parent or an unfinished child, whose replicas only appear lost."""
         shard_map = self._view.topology().shard_map
-        return shard_map.has_replaced(group) or any(resharding.bears(group) for resharding in shard_map.reshardings)
+        return shard_map.has_replaced(group) or any(resharding.has_child(group) for resharding in shard_map.reshardings)
 
     async def _reconcile(self, group: GroupId) -> bool:
         status = self._host.status(group)
@@ -146,7 +146,7 @@ class MembershipWorker:
             return False
         topology = self._view.topology()
         step = self._plan_step(status) if topology.nodes else None  # a new cluster has yet to record its first node
-        is_refused = any(self._refusals.lasts(node.node) for node in topology.nodes)
+        is_refused = any(self._refusals.is_backing_off(node.node) for node in topology.nodes)
         peers = (peer for peer in status.members if peer.member.node != self._node)
         is_lagging = any(not peer.caught_up or peer.last_contact_seconds > REACHABLE_SECONDS for peer in peers)
         self._is_waiting |= step is not None or is_refused or is_lagging
@@ -163,12 +163,12 @@ class MembershipWorker:
             if row is None:
                 del self._leaving[node, group, replica]
                 continue
-            if row.liveness is not Liveness.UP or self._refusals.lasts(node):
+            if row.liveness is not Liveness.UP or self._refusals.is_backing_off(node):
                 continue
             try:
                 await self._drop_replica(node, group, replica)
             except DwError as error:
-                self._refusals.note(node)
+                self._refusals.start_backoff(node)
                 _log.info("removed replica not dropped yet", group=group, member_node=hex_id(node), error=str(error))
             else:
                 self._refusals.forget(node)
@@ -189,7 +189,7 @@ class MembershipWorker:
             },
             admissible={n.node for n in topology.nodes if self._can_host_replica(n, status.group, members)},
         )
-        return next_step(wanted(topology, status.group, status.configuration), leader_view)
+        return next_step(compute_target_members(topology, status.group, status.configuration), leader_view)
 
     def _can_host_replica(self, node: NodeRow, group: GroupId, members: Collection[NodeId]) -> bool:
         """Returns whether the node can be given a replica now.
@@ -197,7 +197,7 @@ class MembershipWorker:
         A down node outside the control group is still tried, because it sends nothing to show that it is back. This
         happens when it is wiped after a recovery without it.
         """
-        if node.node == self._node or self._refusals.lasts(node.node):
+        if node.node == self._node or self._refusals.is_backing_off(node.node):
             return False
         is_outside_control = group == CONTROL_GROUP and node.node not in members
         return is_outside_control or node.liveness is Liveness.UP
@@ -244,12 +244,12 @@ class MembershipWorker:
                 raise Conflict("meta.member_gone", "the member has left the group")
             return present
         replica = ReplicaId(self._rng.bits(ID_BITS) | 1)
-        lost = status.configuration.on_node(change.node)
+        lost = status.configuration.find_on_node(change.node)
         witness = change.kind is ChangeKind.ADD_WITNESS or (lost is not None and lost.role is MemberRole.WITNESS)
         try:
             await self._create_replica(change.node, status.group, replica, witness=witness)
         except DwError as error:
-            self._refusals.note(change.node)
+            self._refusals.start_backoff(change.node)
             _log.info("replica not created yet", group=status.group, member_node=hex_id(change.node), error=str(error))
             return None
         self._refusals.forget(change.node)
@@ -265,13 +265,13 @@ class Refusals:
         self._until: dict[NodeId, tuple[float, float, float]] = {}
         """For each node: when its backoff ends, its length, and the time of the first failure."""
 
-    def lasts(self, node: NodeId) -> bool:
+    def is_backing_off(self, node: NodeId) -> bool:
         """Returns whether the node's backoff is still running."""
         return node in self._until and self._clock.monotonic() < self._until[node][0]
 
-    def note(self, node: NodeId) -> None:
+    def start_backoff(self, node: NodeId) -> None:
         """Starts a backoff. Concurrent failures from several groups count once."""
-        if self.lasts(node):
+        if self.is_backing_off(node):
             return
         now = self._clock.monotonic()
         _, delay, first_failed_at = self._until.get(node, (now, REFUSED_SECONDS_MIN, now))

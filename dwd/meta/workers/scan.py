@@ -73,7 +73,7 @@ class ScanWorker:
                 return Progress.BUSY
             self._left.popleft()
             if step is not None:
-                self._checker.scanned(group, step.found)
+                self._checker.record_scan_result(group, step.found)
                 rows = self._rows.pop(group, 0)
                 if await self._passes.resume(f"scan-{group}", 0):
                     # Findings are only in memory. Recording 0 rows forces another scan after a restart.

@@ -71,8 +71,8 @@ class UpkeepWorker:
         more = False
         led = [group for group in self._client.shards() if self._client.leads(group)]
         self._trimmed.intersection_update(led)
-        self._drained.keep(led)
-        self._swept.keep(led)
+        self._drained.retain_only(led)
+        self._swept.retain_only(led)
         for group in led:
             more = await self._trim(group) or more
             more = await self._drain(group) or more
@@ -95,12 +95,12 @@ class UpkeepWorker:
 
     async def _drain(self, group: GroupId) -> bool:
         now, position = self._clock.monotonic(), self._client.position(group)
-        if self._drained.holds(group, position, now):
+        if self._drained.is_idle(group, position, now):
             return False
         deadline = now + CALL_SECONDS
         counts = await self._client.read_group(group, GetCounts(), deadline=deadline)
         if not counts.drains_waiting:
-            self._drained.note(group, position)
+            self._drained.mark_idle(group, position)
             return False
         if await self._must_wait(group):
             return False
@@ -113,7 +113,7 @@ class UpkeepWorker:
 
     async def _sweep(self, group: GroupId) -> bool:
         now = self._clock.monotonic()
-        if now < self._swept_at.get(group, 0.0) or self._swept.holds(group, self._client.position(group), now):
+        if now < self._swept_at.get(group, 0.0) or self._swept.is_idle(group, self._client.position(group), now):
             return False
         options, unix_ms = self._options, self._clock.unix_ms()
         expire = ExpireAbandoned(
@@ -130,5 +130,5 @@ class UpkeepWorker:
         if expired.more or trimmed.more:
             return True
         self._swept_at[group] = now + SWEEP_SECONDS
-        self._swept.note(group, trimmed.index, until=now + QUIET_SWEEP_SECONDS)
+        self._swept.mark_idle(group, trimmed.index, until=now + QUIET_SWEEP_SECONDS)
         return False

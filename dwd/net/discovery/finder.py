@@ -14,7 +14,7 @@ import structlog
 
 from dwd.base.errors import DwError
 from dwd.base.ids import NodeId, hex_id
-from dwd.net.discovery.core.hints import Candidate, Hint, places, turn
+from dwd.net.discovery.core.hints import Candidate, Hint, list_address_candidates, select_round_candidates
 from dwd.net.discovery.ports import Gossip, GossipReply
 from dwd.net.discovery.table import AddressTable
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
@@ -55,13 +55,13 @@ class Finder:
 
     @property
     def quiet_seconds(self) -> float:
-        return 0.0 if self._leaderless or self._table.hints.disputed() or self.moved() else UNTIL_CHANGE
+        return 0.0 if self._leaderless or self._table.hints.list_ambiguous_nodes() or self.moved() else UNTIL_CHANGE
 
     async def work(self) -> Progress:
         table, hints = self._table, self._table.hints
         if table.own is None:
             return Progress.IDLE
-        announced = hints.committed(table.node) == table.own.address
+        announced = hints.get_committed_address(table.node) == table.own.address
         lost = not self._has_leader()
         if lost and not self._leaderless:
             self._unchanged_rounds = 0
@@ -69,11 +69,13 @@ class Finder:
         if lost or not announced:
             await self.round()
         else:
-            await self._ask(turn(places(hints, hints.disputed(), ()), self._rounds))
-        known = hints.heard()
+            await self._ask(
+                select_round_candidates(list_address_candidates(hints, hints.list_ambiguous_nodes(), ()), self._rounds)
+            )
+        known = hints.list_hints()
         self._unchanged_rounds = self._unchanged_rounds + 1 if known == self._known else 0
         self._known = known
-        await table.keep()
+        await table.save_changes()
         return Progress.IDLE
 
     def moved(self) -> tuple[Hint, ...]:
@@ -85,11 +87,17 @@ class Finder:
         nodes that answered, each verified by its certificate.
         """
         hints = self._table.hints
-        first = turn(places(hints, hints.nodes(), (*also, *self._seeds)), self._rounds)
+        first = select_round_candidates(
+            list_address_candidates(hints, hints.nodes(), (*also, *self._seeds)), self._rounds
+        )
         self._rounds += 1
         responders = await self._ask(first)
-        reported = [candidate for candidate in places(hints, hints.disputed(), ()) if candidate not in first]
-        return responders | await self._ask(turn(reported, self._rounds))
+        reported = [
+            candidate
+            for candidate in list_address_candidates(hints, hints.list_ambiguous_nodes(), ())
+            if candidate not in first
+        ]
+        return responders | await self._ask(select_round_candidates(reported, self._rounds))
 
     async def _ask(self, asked: Sequence[Candidate]) -> frozenset[NodeId]:
         """Tries each address once, concurrently, and returns the nodes that answered."""
@@ -109,14 +117,14 @@ class Finder:
             node = reply.answered.node
             if node == table.node:
                 return None
-            table.hints.suspect(node, reply.answered.address)
+            table.hints.add_reported_address(node, reply.answered.address)
             reply = await self._announce(own, node, candidate.address)  # only a call by name verifies the node
         if reply is None:
             return None
         if reply.answered is not None:
             table.learn(reply.answered)
         for heard in reply.heard:
-            table.hear(heard)
+            table.record_gossip(heard)
         return node
 
     async def _announce(self, own: Hint, node: NodeId | None, address: str) -> GossipReply | None:

@@ -21,7 +21,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id, parse_hex_id
-from dwd.net.discovery.core.hints import INCARNATION_MAX, Hint, Hints, next_own, outbid
+from dwd.net.discovery.core.hints import INCARNATION_MAX, Hint, Hints, build_own_hint, supersede_hint
 from dwd.net.discovery.ports import GossipReply
 from dwd.runtime.files import Files
 
@@ -50,20 +50,20 @@ class AddressTable:
         self.on_learned: Callable[[], None] = lambda: None
 
     @property
-    def before(self) -> str:
+    def previous_address(self) -> str:
         """Returns this node's address in its last run, or "" if it never ran."""
         return "" if self._previous is None else self._previous.address
 
-    def listen_at(self, address: str) -> None:
+    def set_own_address(self, address: str) -> None:
         """Sets this node's address."""
-        self.own = next_own(self._previous, self.node, address, self._clock.unix_ms())
+        self.own = build_own_hint(self._previous, self.node, address, self._clock.unix_ms())
         if self.own != self._previous and self._previous is not None:
             _log.info("this node's address changed", address=address, before=self._previous.address)
 
-    def told(self, word: Hint) -> GossipReply:
+    def handle_announcement(self, word: Hint) -> GossipReply:
         """Handles another node's announcement, and returns the reply."""
         self.learn(word)
-        heard = self.hints.heard()
+        heard = self.hints.list_hints()
         if len(heard) > HEARD_MAX:
             start = self._next % len(heard)
             self._next = start + HEARD_MAX
@@ -77,14 +77,14 @@ class AddressTable:
             _log.info("a node's address changed", peer=hex_id(hint.node), address=hint.address, before=before)
             self.on_learned()
 
-    def hear(self, heard: Hint) -> None:
+    def record_gossip(self, heard: Hint) -> None:
         """Records what another node has heard about a third node, or about this one."""
         if self.own is not None and heard.node == self.node:
-            self.own = outbid(self.own, heard)
+            self.own = supersede_hint(self.own, heard)
         else:
-            self.hints.suspect(heard.node, heard.address)
+            self.hints.add_reported_address(heard.node, heard.address)
 
-    async def keep(self) -> None:
+    async def save_changes(self) -> None:
         """Saves any changes. If the write fails, they are only forgotten at a restart."""
         present = Remembered(own=self.own or self._previous, hints=self.hints.uncommitted())
         if present == self._written:

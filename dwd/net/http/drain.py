@@ -39,13 +39,13 @@ async def drain(
     async def wait_while(condition: Callable[[], bool]) -> None:
         while True:
             if not http.has_unsent_bytes():
-                gate.cut_quiet(QUIET_SECONDS)
+                gate.close_idle(QUIET_SECONDS)
             if not condition() or is_late():
                 return
             await asyncio.sleep(LOOK_SECONDS)
 
     all_quiet_at = clock.monotonic() + QUIET_SECONDS
-    await wait_while(lambda: gate.has_resting() and clock.monotonic() < all_quiet_at)
+    await wait_while(lambda: gate.has_idle_connections() and clock.monotonic() < all_quiet_at)
     listener.stop_accepting()
     await wait_while(lambda: gate.count > 0)
     if gate.count:

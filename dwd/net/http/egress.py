@@ -108,7 +108,7 @@ async def permitted_addresses(host: str, port: int, reach: EgressPolicy) -> tupl
     raise PermissionDenied("outgoing.address_refused", f"the address {named} is not allowed")
 
 
-async def connected(host: str, port: int, reach: EgressPolicy) -> socket.socket:
+async def connect_permitted(host: str, port: int, reach: EgressPolicy) -> socket.socket:
     """Connects to the first permitted address that accepts. The caller sets the deadline.
 
     Raises OSError, and as `permitted_addresses` does.
@@ -122,7 +122,7 @@ async def connected(host: str, port: int, reach: EgressPolicy) -> socket.socket:
 
 
 @asynccontextmanager
-async def requested(
+async def send_guarded_request(
     method: str,
     url: str,
     body: bytes | None = None,
@@ -150,10 +150,10 @@ async def requested(
                 yield answer
     except HTTP_FAILURES as error:
         # The cause is dropped: aiohttp's errors hold the URL and the headers.
-        raise Unavailable("outgoing.failed", failure_of(error, seconds)) from None
+        raise Unavailable("outgoing.failed", describe_http_failure(error, seconds)) from None
 
 
-posted = partial(requested, "POST")
+posted = partial(send_guarded_request, "POST")
 
 
 async def fetch_json(
@@ -168,7 +168,7 @@ async def fetch_json(
 ) -> tuple[int, dict[str, Any] | None]:
     """Sends GET, or POST with a body. Returns the status, and the response if it is a JSON object within the limit."""
     method = "GET" if body is None else "POST"
-    async with requested(
+    async with send_guarded_request(
         method, url, body, headers=headers, reach=reach, authority=authority, seconds=seconds
     ) as reply:
         return reply.status, await receive_json(reply, bytes_max)
@@ -196,7 +196,7 @@ def is_secure(url: str) -> bool:
     return False
 
 
-def failure_of(error: Exception, seconds: float) -> str:
+def describe_http_failure(error: Exception, seconds: float) -> str:
     """Describes why a request failed, without quoting the request or the response."""
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
         error = error.certificate_error

@@ -22,7 +22,7 @@ from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.base.units import KIB
 from dwd.net.http.limiter import Permit
-from dwd.net.http.protocol import GuardedProtocol, announced
+from dwd.net.http.protocol import GuardedProtocol, create_tracked_request
 from dwd.net.http.proxies import Sender
 
 DRAIN_BYTES_MAX = 256 * KIB
@@ -68,7 +68,7 @@ class HttpServer(web.Server):
         super().__init__(handler, handler_cancellation=cancels, loop=asyncio.get_running_loop())
         self._malformed = malformed
         self._limits = limits
-        self.request_factory = partial(announced, self.request_factory)
+        self.request_factory = partial(create_tracked_request, self.request_factory)
 
     def has_unsent_bytes(self) -> bool:
         """Returns whether any response is still buffered in this process for a slow client."""
@@ -76,7 +76,7 @@ class HttpServer(web.Server):
             client.transport is not None and client.transport.get_write_buffer_size() for client in self.connections
         )
 
-    def protocol(self, place: Permit) -> GuardedProtocol:
+    def create_protocol(self, place: Permit) -> GuardedProtocol:
         limits = self._limits
         return _Protocol(
             self,
@@ -166,7 +166,7 @@ def joined_headers(request: web.BaseRequest) -> dict[str, str]:
     return headers
 
 
-def can_be_kept(request: web.BaseRequest, headers: dict[str, str]) -> bool:
+def can_keep_alive(request: web.BaseRequest, headers: dict[str, str]) -> bool:
     """Returns whether the connection can be reused after this response, at an acceptable cost. It assumes that the
     client keeps sending its body. The caller must first rule out one that waits for `100 Continue` or has gone silent.
     """

@@ -105,24 +105,24 @@ class Permit:
         """Notes that a request has consumed all received bytes."""
         self._limiter.forget_bytes(self)
 
-    def began(self) -> None:
+    def mark_busy(self) -> None:
         """Marks the connection as busy."""
         if not self.left:
-            self._limiter.began(self)
+            self._limiter.mark_busy(self)
 
-    def ended(self) -> None:
+    def mark_idle(self) -> None:
         """Marks the connection as idle after a response."""
         if not self.left:
-            self._limiter.ended(self)
+            self._limiter.mark_idle(self)
 
     def shed(self) -> None:
         """Releases the permit of a busy connection that is closed for being too slow."""
         _CUT.add(1, listener=self._limiter.name, reason=TOO_SLOW)
-        self.leave()
+        self.release()
 
-    def leave(self) -> None:
+    def release(self) -> None:
         if not self.left:
-            self._limiter.leave(self)
+            self._limiter.release(self)
 
 
 @dataclass(slots=True)
@@ -154,7 +154,7 @@ class ConnectionLimiter:
         self._heads: OrderedDict[int, Permit] = OrderedDict()
         """Unfinished heads, the oldest first."""
 
-    def enter(self, address: str, cut: Callable[[str], None], *, is_proxy: bool = False) -> Permit | None:
+    def admit(self, address: str, cut: Callable[[str], None], *, is_proxy: bool = False) -> Permit | None:
         """Returns a permit for a connection from the address, or None if it must be refused.
 
         A proxy stands for many clients, so only the total limits it.
@@ -187,7 +187,7 @@ class ConnectionLimiter:
                 return
             self._evict(oldest, TIMED_OUT)
 
-    def cut_quiet(self, seconds: float) -> None:
+    def close_idle(self, seconds: float) -> None:
         """Closes the connections that have been idle for `seconds` and have not begun a request."""
         cutoff = self._clock.monotonic() - seconds
         waiting = [
@@ -197,7 +197,7 @@ class ConnectionLimiter:
             if permit.since <= cutoff and not permit.held:
                 self._evict(permit, STOPPING)
 
-    def has_resting(self) -> bool:
+    def has_idle_connections(self) -> bool:
         """Returns whether a connection is between two requests."""
         return any(peer.resting for peer in self._addresses.values())
 
@@ -217,12 +217,12 @@ class ConnectionLimiter:
         self.head_bytes -= place.held
         place.held = 0
 
-    def began(self, place: Permit) -> None:
+    def mark_busy(self, place: Permit) -> None:
         self.busy += not place.busy
         place.busy = place.finished = True
         self._remove_from_waiting(place)
 
-    def ended(self, place: Permit) -> None:
+    def mark_idle(self, place: Permit) -> None:
         self.busy -= place.busy
         place.busy = False
         self._addresses[place.address].resting[id(place)] = place
@@ -232,7 +232,7 @@ class ConnectionLimiter:
         if place.held:
             self._heads[id(place)] = place
 
-    def leave(self, place: Permit) -> None:
+    def release(self, place: Permit) -> None:
         place.left = True
         place.cut = _ignore_cut  # it refers to the connection, which refers to its permit
         self._remove_from_waiting(place)
@@ -281,7 +281,7 @@ class ConnectionLimiter:
     def _evict(self, permit: Permit, reason: str) -> None:
         _CUT.add(1, listener=self.name, reason=reason)
         permit.cut(reason)
-        permit.leave()
+        permit.release()
 
 
 def _ignore_cut(_reason: str) -> None:

@@ -27,11 +27,11 @@ from dwd.base.clock import Clock
 from dwd.net.http.limiter import ConnectionLimiter, Permit
 from dwd.net.http.proxies import SIGNATURE_BYTES, SIGNATURES, Sender, TrustedProxies, read_proxy_header
 from dwd.net.http.refusal import RefusalProtocol, RefusalSlots
-from dwd.net.http.sockets import has_waited, listening_sockets, measure_backlog
+from dwd.net.http.sockets import has_waited, measure_backlog, open_listening_sockets
 from dwd.runtime import tls_transport
 from dwd.runtime.descriptors import RESERVED
 from dwd.runtime.observability.metrics import Audience, counter, gauge
-from dwd.runtime.system_errors import Meaning, meaning
+from dwd.runtime.system_errors import Meaning, classify_errno
 from dwd.runtime.tasks import Tasks
 
 HANDSHAKE_SECONDS = 10.0
@@ -122,7 +122,7 @@ class Listener:
 
     async def start(self) -> int:
         """Listens, and returns the bound port. Raises OSError."""
-        bound = await listening_sockets(self._host, self._port, self._backlog)
+        bound = await open_listening_sockets(self._host, self._port, self._backlog)
         self.start_on(bound)
         return int(bound[0].getsockname()[1])
 
@@ -143,7 +143,7 @@ class Listener:
                 self._sockets.append(listening)
                 asyncio.get_running_loop().add_reader(listening, self._accept_batch, listening)
 
-    def give_back(self, sockets: Sequence[socket.socket]) -> None:
+    def remove_sockets(self, sockets: Sequence[socket.socket]) -> None:
         """Stops accepting on these sockets, but leaves them open."""
         for listening in sockets:
             if listening in self._sockets:
@@ -239,7 +239,7 @@ class Listener:
         except (BlockingIOError, InterruptedError, ConnectionAbortedError):
             return False
         except OSError as error:
-            if meaning(error.errno) is not Meaning.SHORT or not self._reject_with_reserve(listening):
+            if classify_errno(error.errno) is not Meaning.SHORT or not self._reject_with_reserve(listening):
                 self._warn("briefly not accepting connections", error=errno.errorcode.get(error.errno or 0, str(error)))
                 self._pause(listening, PAUSE_SECONDS)
             return False
@@ -251,7 +251,7 @@ class Listener:
         accepted.setblocking(False)
         connecting = _Connecting(accepted)
         proxies = self._proxies if self._proxies is not None and self._proxies.trusts(address) else None
-        permit = self._limiter.enter(address, connecting.cut, is_proxy=proxies is not None)
+        permit = self._limiter.admit(address, connecting.cut, is_proxy=proxies is not None)
         has_header = proxies is not None and proxies.proxy_protocol
         if permit is not None:
             connecting.task = self._tasks.spawn(self._connect(accepted, permit, has_header=has_header), name="connect")
@@ -276,7 +276,7 @@ class Listener:
         except (OSError, asyncio.CancelledError) as error:  # the handshake failed, or its time was over
             if has_header and isinstance(error, OSError) and error.errno == errno.EPROTO:
                 self._warn("rejecting a trusted proxy that sends no PROXY header", address=place.address)
-            place.leave()
+            place.release()
             accepted.close()
 
     async def _refuse(self, accepted: socket.socket, *, has_header: bool) -> None:
@@ -316,7 +316,7 @@ class Listener:
     def _reject_with_reserve(self, listening: socket.socket) -> bool:
         """Uses the reserve descriptor to accept one connection and close it."""
         try:
-            accepted, address = RESERVED.spend(listening.accept)
+            accepted, address = RESERVED.call_with_reserve(listening.accept)
         except (BlockingIOError, InterruptedError, ConnectionAbortedError):
             return True
         except OSError:

@@ -65,7 +65,7 @@ class GuardedProtocol(RequestHandler):
         self._place = place
         self.transfer = Transfer()
         self.body: StreamReader | None = None
-        """The body of the latest request that aiohttp took from its queue. `announced` sets it."""
+        """The body of the latest request that aiohttp took from its queue. `create_tracked_request` sets it."""
         self._max_msg_queue_size = PIPELINED_MAX
         self._msg_queue_resume_size = PIPELINED_MAX - 1
 
@@ -114,21 +114,21 @@ class GuardedProtocol(RequestHandler):
             self._place.received(len(data))
 
     def connection_lost(self, exc: BaseException | None) -> None:
-        self._place.leave()
+        self._place.release()
         self.body = None  # it refers to this protocol
         super().connection_lost(exc)
 
     async def _handle_request(self, request: web.BaseRequest, *rest: Any) -> tuple[web.StreamResponse, bool]:
         if not self._messages:
             self._place.taken()
-        self._place.began()
+        self._place.mark_busy()
         try:
             answer, lost = await super()._handle_request(request, *rest)
             self._place.is_closing = not answer.keep_alive
             return KEPT if answer.keep_alive else CLOSED, lost
         finally:
             self.transfer.reset()
-            self._place.ended()
+            self._place.mark_idle()
 
 
 def transfer_of(request: web.BaseRequest) -> Transfer:
@@ -136,7 +136,7 @@ def transfer_of(request: web.BaseRequest) -> Transfer:
     return protocol.transfer if isinstance(protocol, GuardedProtocol) else Transfer()
 
 
-def announced(make: Callable[..., web.BaseRequest], *arguments: Any) -> web.BaseRequest:
+def create_tracked_request(make: Callable[..., web.BaseRequest], *arguments: Any) -> web.BaseRequest:
     """Creates a request with the factory `make`, and registers its body with the protocol.
 
     That must happen here, because body bytes may arrive before the request's handler task runs.

@@ -65,6 +65,6 @@ class ReloadingTls:
         return tuple(stamps)
 
 
-def tls_for(listener: str, certificate: Path | None, key: Path | None) -> ReloadingTls | None:
+def load_listener_tls(listener: str, certificate: Path | None, key: Path | None) -> ReloadingTls | None:
     """Loads a listener's certificate. Returns None, meaning plain HTTP, if none is configured."""
     return ReloadingTls(listener, certificate, key) if certificate is not None and key is not None else None

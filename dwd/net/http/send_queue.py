@@ -38,7 +38,7 @@ def unsent_bytes(connection: socket.socket) -> int:
         return 0
 
 
-def room_bytes(connection: socket.socket) -> int:
+def estimate_writable_bytes(connection: socket.socket) -> int:
     """Estimates how many bytes a nearly drained socket accepts at once. The kernel sizes its buffer for the link."""
     try:
         return connection.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) // 2

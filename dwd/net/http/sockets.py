@@ -14,7 +14,7 @@ _RECEIVED = struct.Struct("=52xI72xQ")
 """`tcpi_last_data_recv`, in milliseconds, and `tcpi_bytes_received`."""
 
 
-async def listening_sockets(host: str, port: int, backlog: int, *, copies: int = 1) -> list[socket.socket]:
+async def open_listening_sockets(host: str, port: int, backlog: int, *, copies: int = 1) -> list[socket.socket]:
     """Listen at every address of the host, with `copies` sockets in a row for each. Raises OSError.
 
     The kernel spreads connections over the copies. The first is bound before it gets SO_REUSEPORT, so a port that

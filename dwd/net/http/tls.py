@@ -49,7 +49,7 @@ def load_pair(context: ssl.SSLContext, chain: bytes, key: bytes) -> None:
         context.load_cert_chain(chain_path, key_path, password=_reject_password_prompt)
 
 
-def shakes_hands(server: ssl.SSLContext, suites: str) -> bool:
+def accepts_cipher_suites(server: ssl.SSLContext, suites: str) -> bool:
     """Returns whether the server accepts a TLS 1.2 client that offers these suites, using an in-memory handshake."""
     offering = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     offering.check_hostname, offering.verify_mode = False, ssl.CERT_NONE  # nosemgrep: tls-off - it reaches nobody
@@ -76,7 +76,7 @@ def _apply_crypto_policy(context: ssl.SSLContext) -> ssl.SSLContext:
 @contextmanager
 def _open_memory_file(content: bytes) -> Iterator[str]:
     """Yields a path, because OpenSSL wants one. The content reaches no disk."""
-    with os.fdopen(portable.memory_file("dwd-tls"), "wb") as memory:
+    with os.fdopen(portable.create_memory_file("dwd-tls"), "wb") as memory:
         memory.write(content)
         memory.flush()
         yield f"/proc/self/fd/{memory.fileno()}"

@@ -62,7 +62,7 @@ class RateCredit:
     def __init__(self, moved_bytes: int) -> None:
         self._moved_bytes, self._waited_seconds, self.seconds = moved_bytes, 0.0, CREDIT_SECONDS
 
-    def may_be_spent(self, waited_seconds: float) -> bool:
+    def may_be_exhausted(self, waited_seconds: float) -> bool:
         """Returns whether the credit has run out, assuming that no bytes were transferred since the last update."""
         return waited_seconds - self._waited_seconds > self.seconds
 

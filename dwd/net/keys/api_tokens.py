@@ -45,12 +45,12 @@ def id_of(word: str) -> str | None:
     return None if match is None else match[1]
 
 
-def id_in_header(authorization: str) -> str:
+def parse_bearer_token_id(authorization: str) -> str:
     """Returns the id that an Authorization header claims, whatever its scheme. It is empty where there is none."""
     return id_of(authorization.partition(" ")[2].strip()) or ""
 
 
-def is_word_of(word: str, digest: bytes) -> bool:
+def matches_token_digest(word: str, digest: bytes) -> bool:
     """Returns whether the token matches `digest`, comparing in constant time."""
     return hmac.compare_digest(_digest(word), digest)
 

@@ -102,7 +102,7 @@ class OpenSsl:
         return function(*arguments)
 
 
-def failed_answers() -> list[str]:
+def run_known_answer_tests() -> list[str]:
     """Runs a self-test of each algorithm as dwd calls it, and returns the names of those that fail."""
     # The answers are those of FIPS 180-4 ("abc"), RFC 4231 (case 2) and the GCM specification (case 14).
     tests: dict[str, Callable[[], bool]] = {
@@ -124,7 +124,7 @@ def require_fips(library: OpenSsl) -> Provider:
         raise _fips_error("bypassed", f"a non-FIPS provider implements {', '.join(provider.passed_by)}")
     if not library.self_test():
         raise _fips_error("self_test", f"the self-test of {provider.name} {provider.version} failed")
-    if failed := failed_answers():
+    if failed := run_known_answer_tests():
         raise _fips_error("known_answers", f"{', '.join(failed)} cannot be used with this OpenSSL configuration")
     return provider
 

@@ -82,7 +82,7 @@ def _validate_keys(keys: Mapping[int, bytes], active: int) -> _Keys:
 class Keyring:
     """A set of versioned keys, of which the active one encrypts. It is thread-safe and never prints a key.
 
-    `for_purpose` returns a view with its own subkeys, which sees later calls of `adopt`. Reuse views, because their
+    `for_purpose` returns a view with its own subkeys, which sees later calls of `replace_keys`. Reuse views, because their
     caches make encryption fast.
     """
 
@@ -110,27 +110,27 @@ class Keyring:
         view._shared, view._purpose, view._opening, view._sealing = self._shared, purpose, {}, None  # noqa: SLF001
         return view
 
-    def rotated(self) -> Keyring:
+    def with_new_key(self) -> Keyring:
         """Returns a copy with a new active key added."""
         keys = self._shared.keys
         newest = max(keys.of_version) + 1
         return Keyring({**keys.of_version, newest: os.urandom(KEY_BYTES)}, active=newest, purpose=self._purpose)
 
-    def retired(self) -> Keyring:
+    def without_old_keys(self) -> Keyring:
         """Returns a copy that contains only the active key."""
         keys = self._shared.keys
         return Keyring({keys.active: keys.of_version[keys.active]}, active=keys.active, purpose=self._purpose)
 
-    def adopt(self, other: Keyring) -> None:
+    def replace_keys(self, other: Keyring) -> None:
         """Replaces the keys of this keyring and all its views with those of `other`."""
         self._shared.keys = other._shared.keys
 
-    def when_missing(self, refresh: Callable[[], None]) -> None:
+    def set_refresh_callback(self, refresh: Callable[[], None]) -> None:
         """Sets a callback that can load a newer keyring before a key is reported missing."""
         self._shared.refresh = refresh
 
     def refresh(self) -> None:
-        """Loads the newest keys through the `when_missing` callback, if one is set."""
+        """Loads the newest keys through the `set_refresh_callback` callback, if one is set."""
         if self._shared.refresh is not None:
             self._shared.refresh()
 

@@ -29,7 +29,7 @@ from dwd.base.errors import DwError, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json
 from dwd.base.units import KIB
-from dwd.net.http.egress import PRIVATE, EgressPolicy, is_secure, receive_json, requested
+from dwd.net.http.egress import PRIVATE, EgressPolicy, is_secure, receive_json, send_guarded_request
 from dwd.net.keys.boxes import LOCAL_BOX_BYTES_MAX
 from dwd.net.keys.data_keys import NAMED_PURPOSE, WrappingKey
 from dwd.net.keys.keyring import KEY_BYTES, Keyring
@@ -295,7 +295,7 @@ async def _send(
     """Returns the status, the Location header and the document."""
     headers = {"Content-Type": "application/json", "X-Vault-Token": token, "X-Vault-Namespace": transit.namespace}
     try:
-        async with requested(
+        async with send_guarded_request(
             "GET" if body is None else "POST",
             url,
             None if body is None else json.dumps(body).encode(),

@@ -1,6 +1,6 @@
 """The middleware chain, through which other packages take part in the requests of all APIs.
 
-An API calls `screen` before it authenticates, `admit` before the work, `release` before the first byte of the response,
+An API calls `check_before_auth` before it authenticates, `admit` before the work, `release` before the first byte of the response,
 and `finish` once, whatever happened.
 
 Invariants: a check that fails by a bug refuses the request; a failing observer affects neither it nor other observers.
@@ -82,7 +82,7 @@ class Middleware:
         self.suspects = Suspects()
         self.witness: AuditHook | None = None
 
-    async def screen(self, request: Request) -> None:
+    async def check_before_auth(self, request: Request) -> None:
         """Runs the checks that precede authentication, and propagates their errors."""
         if self.screens:
             await _run_checks(self.screens, request)
@@ -115,7 +115,7 @@ class Middleware:
         if self.witness is not None and (request.audit is _STRICT or request.effect in ALWAYS_RECORDED):
             await self.witness.conclude(request)
 
-    def masked(self, request: Request) -> DwError | None:
+    def mask_auth_error(self, request: Request) -> DwError | None:
         """Returns a substitute error that hides why authentication failed, if a mask supplies one."""
         hidden = (mask(request) for mask in self.masks if request.unproven)
         return next((instead for instead in hidden if instead is not None), None)
@@ -134,7 +134,7 @@ class Middleware:
         self.finish(request)
 
     @contextmanager
-    def refusing(self, request: Request) -> Iterator[None]:
+    def record_denials(self, request: Request) -> Iterator[None]:
         """Finishes the request as refused if the `with` block raises PermissionDenied."""
         try:
             yield
@@ -143,7 +143,7 @@ class Middleware:
             raise
 
     @asynccontextmanager
-    async def passing(self, request: Request) -> AsyncIterator[None]:
+    async def wrap_request(self, request: Request) -> AsyncIterator[None]:
         """Wraps a request's work with `admit`, `release` and `finish`. Send the response after the block."""
         try:
             await self.admit(request)

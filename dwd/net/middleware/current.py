@@ -15,11 +15,11 @@ CHANGES_CHARACTERS_MAX = 512 * 1024
 
 _current: ContextVar[tuple[Middleware, Request]] = ContextVar("dwd_request")
 WRITING: ContextVar[Request] = ContextVar("dwd_writing")
-"""HTTP APIs set this around requests that may change objects. It costs less than `serving`."""
+"""HTTP APIs set this around requests that may change objects. It costs less than `bind_request`."""
 
 
 @contextmanager
-def serving(middleware: Middleware, request: Request) -> Iterator[None]:
+def bind_request(middleware: Middleware, request: Request) -> Iterator[None]:
     before = _current.set((middleware, request))
     try:
         yield
@@ -28,24 +28,24 @@ def serving(middleware: Middleware, request: Request) -> Iterator[None]:
 
 
 def is_serving() -> bool:
-    """Returns whether `changed` records anything. If not, callers need not look up the previous value."""
+    """Returns whether `record_audit_change` records anything. If not, callers need not look up the previous value."""
     return _current.get(None) is not None
 
 
-def served() -> Request:
+def get_current_request() -> Request:
     """Returns the request that is being served."""
     if (current := _current.get(None)) is None:
         raise InvariantViolation("no request is in progress")
     return current[1]
 
 
-def changing() -> Request | None:
+def get_writing_request() -> Request | None:
     """Returns the request on whose behalf objects are changed, if there is one."""
     current = _current.get(None)
     return WRITING.get(None) if current is None else current[1]
 
 
-def changed(name: str, before: object, after: object) -> None:
+def record_audit_change(name: str, before: object, after: object) -> None:
     """Notes that the request has changed a setting or a policy. Neither value may hold a secret."""
     if (current := _current.get(None)) is None:
         return
@@ -56,9 +56,9 @@ def changed(name: str, before: object, after: object) -> None:
         request.after += f"{between}{name}={after}"
 
 
-def part(effect: Effect, bucket: str, key: str) -> AbstractAsyncContextManager[None]:
-    """Checks and audits the enclosed work as access to another object. Raises what `Middleware.passing` raises."""
+def wrap_subrequest(effect: Effect, bucket: str, key: str) -> AbstractAsyncContextManager[None]:
+    """Checks and audits the enclosed work as access to another object. Raises what `Middleware.wrap_request` raises."""
     if (current := _current.get(None)) is None:
         return nullcontext()
     middleware, request = current
-    return middleware.passing(request.part(effect, bucket, key))
+    return middleware.wrap_request(request.create_subrequest(effect, bucket, key))

@@ -143,13 +143,13 @@ class Request:
         self.unproven = isinstance(error, Unauthenticated)
         self.refused = self.refused or self.unproven or isinstance(error, PermissionDenied)
 
-    def part(self, effect: Effect, bucket: str, key: str, version: str = "") -> Request:
+    def create_subrequest(self, effect: Effect, bucket: str, key: str, version: str = "") -> Request:
         """Returns a subrequest for another object, with the same caller."""
-        part = self.next(self.action, effect)
+        part = self.create_sibling(self.action, effect)
         part.bucket, part.key, part.version, part.whole = bucket, key, version, self
         return part
 
-    def next(self, action: str, effect: Effect) -> Request:
+    def create_sibling(self, action: str, effect: Effect) -> Request:
         """Returns a new request with the same caller and connection details."""
         return Request(
             door=self.door,

@@ -61,13 +61,13 @@ def certificate_pem(certificate: x509.Certificate) -> bytes:
     return certificate.public_bytes(serialization.Encoding.PEM)
 
 
-def request_certificate() -> KeyRequest:
+def generate_key_and_csr() -> KeyRequest:
     """Generates a private key and a certificate signing request."""
     key = private_key_pem(new_private_key())
-    return KeyRequest(key=key, request=request_for(key))
+    return KeyRequest(key=key, request=build_csr(key))
 
 
-def request_for(key: bytes) -> bytes:
+def build_csr(key: bytes) -> bytes:
     """Returns a signing request for `key`, both in PEM. It requests no names, because the CA chooses them.
 
     Raises Corrupt for anything but an EC P-256 key.

@@ -31,14 +31,14 @@ from dwd.base.errors import (
     StorageFailed,
     VersionRefused,
 )
-from dwd.base.escaping import shell_word
+from dwd.base.escaping import quote_for_shell
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, NodeId, hex_id, parse_hex_id
 from dwd.net.keys.node_encryption import NodeKeyPair, key_pair_of
 from dwd.net.pki.credentials import Credential, check_pair
 from dwd.net.pki.peers import check_cluster_id, check_validity, load_certificate, parse_identity
-from dwd.net.pki.renewal import Life, life_of
-from dwd.net.pki.trust import authorities_of, authority_name, bundle_of, issuer_in
+from dwd.net.pki.renewal import Life, get_validity_period
+from dwd.net.pki.trust import authorities_of, authority_name, bundle_of, find_issuer
 from dwd.runtime import portable
 from dwd.runtime.private_files import PRIVATE_DIRECTORY, write_private
 
@@ -104,7 +104,7 @@ def renew(directory: Path, identity: Identity, *, certificate: bytes, key: bytes
     return renewed
 
 
-def trust(directory: Path, identity: Identity, authorities: Iterable[bytes]) -> Identity:
+def set_trusted_authorities(directory: Path, identity: Identity, authorities: Iterable[bytes]) -> Identity:
     """Trust exactly these authorities (PEM), durably. Raises Corrupt when none signed the node's certificate."""
     bundle = bundle_of(authorities)
     trusting = replace(identity, credential=replace(identity.credential, authority=bundle))
@@ -167,7 +167,7 @@ def _check(directory: Path, identity: Identity, clock: Clock | None) -> None:
     try:
         check_pair(credential.certificate, credential.key)
         certificate = load_certificate(credential.certificate)
-        authority = issuer_in(certificate, credential.authority)
+        authority = find_issuer(certificate, credential.authority)
         peer = parse_identity(certificate, credential.cluster_id)
     except DwError as error:
         raise _inconsistency_error(directory, error.message) from error
@@ -190,10 +190,10 @@ def _inconsistency_error(directory: Path, reason: str) -> Corrupt:
 
 def certificate_life(identity: Identity) -> Life:
     """Returns the validity period of this node's certificate."""
-    return life_of(load_certificate(identity.credential.certificate))
+    return get_validity_period(load_certificate(identity.credential.certificate))
 
 
-def authority_lives(identity: Identity) -> dict[str, Life]:
+def get_ca_validity_periods(identity: Identity) -> dict[str, Life]:
     """Returns the validity period of every trusted authority, by name."""
     return dict(_parse_validity_periods(identity.credential.authority))
 
@@ -201,12 +201,12 @@ def authority_lives(identity: Identity) -> dict[str, Life]:
 @lru_cache(maxsize=1)
 def _parse_validity_periods(bundle: bytes) -> tuple[tuple[str, Life], ...]:
     """Parses each CA's validity period. It is cached, because alerts and metrics ask every few seconds."""
-    return tuple((authority_name(authority), life_of(authority)) for authority in authorities_of(bundle))
+    return tuple((authority_name(authority), get_validity_period(authority)) for authority in authorities_of(bundle))
 
 
 def issuer_name(identity: Identity) -> str:
     """Returns the name of the authority that signed this node's certificate."""
-    issuer = issuer_in(identity.credential.certificate, identity.credential.authority)
+    issuer = find_issuer(identity.credential.certificate, identity.credential.authority)
     if issuer is None:
         raise InvariantViolation("the identity's certificate was not signed by any of its CAs")
     return authority_name(issuer)
@@ -258,7 +258,7 @@ def _read(path: Path, *, secret: bool) -> bytes:
                 raise PermissionDenied(
                     "identity.permissions",
                     f"{path} is readable by other users (mode {mode & 0o777:o})",
-                    hint=f"chmod 600 {shell_word(path)}",
+                    hint=f"chmod 600 {quote_for_shell(path)}",
                 )
             return os.read(descriptor, FILE_BYTES_MAX)
         finally:

@@ -124,7 +124,7 @@ def parse_identity(certificate: bytes | x509.Certificate, cluster_id: ClusterId)
             hint="use the identity and context of this cluster",
         )
     kinds = {kind.value: kind for kind in CERTIFIED}
-    if kind_name not in kinds or not NAME.takes(name):
+    if kind_name not in kinds or not NAME.is_valid(name):
         raise Unauthenticated("security.no_identity", f"the certificate has an unknown peer type: {kind_name!r}")
     kind = kinds[kind_name]
     try:
@@ -136,11 +136,11 @@ def parse_identity(certificate: bytes | x509.Certificate, cluster_id: ClusterId)
         name=name,
         node_id=node_id,
         expires_unix_ms=int(parsed.not_valid_after_utc.timestamp() * 1000),
-        key=key_name(parsed),
+        key=hash_public_key(parsed),
     )
 
 
-def key_name(certificate: x509.Certificate) -> bytes:
+def hash_public_key(certificate: x509.Certificate) -> bytes:
     """Returns the SHA-256 of the certificate's public key, which stays the same on renewal."""
     digest = hashes.Hash(hashes.SHA256())
     digest.update(certificate.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo))

@@ -45,7 +45,7 @@ class Life:
         return (self.ends_unix_ms - now_ms) / 1000
 
 
-def life_of(certificate: x509.Certificate) -> Life:
+def get_validity_period(certificate: x509.Certificate) -> Life:
     return Life(
         begins_unix_ms=int(certificate.not_valid_before_utc.timestamp() * 1000),
         ends_unix_ms=int(certificate.not_valid_after_utc.timestamp() * 1000),

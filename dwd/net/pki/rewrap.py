@@ -32,22 +32,22 @@ class Rewrapper:
         """Returns whether the box is encrypted with the active key. Raises Corrupt."""
         return box_version(box) == self._ring.active_version
 
-    def authority_key(self, box: bytes) -> bytes:
+    def rewrap_authority_key(self, box: bytes) -> bytes:
         return self._reseal(authority.PURPOSE, box, authority.CONTEXT)
 
-    def access_key(self, access_key: str, box: bytes) -> bytes:
+    def rewrap_access_key(self, access_key: str, box: bytes) -> bytes:
         return self._reseal(access_keys.PURPOSE, box, access_keys.context_of(access_key))
 
-    def bucket_key(self, bucket: str, box: bytes) -> bytes:
+    def rewrap_bucket_key(self, bucket: str, box: bytes) -> bytes:
         return self._reseal(BUCKET_PURPOSE, box, bucket.encode())
 
     def named_key(self, name: str, box: bytes) -> bytes:
         return self._reseal(NAMED_PURPOSE, box, name.encode())
 
-    def remote_keys(self, name: str, box: bytes) -> bytes:
+    def rewrap_remote_keys(self, name: str, box: bytes) -> bytes:
         return self._reseal(remote_keys.PURPOSE, box, remote_keys.context_of(name))
 
-    def record_secret(self, path: str, box: bytes) -> bytes:
+    def rewrap_record_secret(self, path: str, box: bytes) -> bytes:
         return self._reseal(RECORD_PURPOSE, box, path.encode())
 
     def _reseal(self, purpose: str, box: bytes, context: bytes) -> bytes:

@@ -48,7 +48,7 @@ def authority_names(bundle: bytes) -> tuple[str, ...]:
     return tuple(authority_name(authority) for authority in authorities_of(bundle))
 
 
-def issuer_in(certificate: bytes | x509.Certificate, bundle: bytes) -> x509.Certificate | None:
+def find_issuer(certificate: bytes | x509.Certificate, bundle: bytes) -> x509.Certificate | None:
     """The authority in `bundle` that signed `certificate`; None when none of them did."""
     parsed = certificate if isinstance(certificate, x509.Certificate) else load_certificate(certificate)
     for authority in authorities_of(bundle):

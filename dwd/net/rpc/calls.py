@@ -35,7 +35,7 @@ async def call(
         raise DeadlineExceeded("rpc.deadline", "the deadline expired before another node was called")
     try:
         async with asyncio.timeout(seconds + OVERDUE_SECONDS):
-            with translated(sent=mutation):
+            with translate_grpc_errors(sent=mutation):
                 return await method(request, timeout=seconds, metadata=metadata)
     except TimeoutError:
         if mutation:
@@ -44,7 +44,7 @@ async def call(
 
 
 @contextmanager
-def translated(*, sent: bool) -> Iterator[None]:
+def translate_grpc_errors(*, sent: bool) -> Iterator[None]:
     """Converts gRPC errors in the block to DwError. Use it around reads and writes of a stream."""
     try:
         yield

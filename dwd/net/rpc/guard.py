@@ -218,7 +218,7 @@ class Guard(grpc.aio.ServerInterceptor):
     def _enter(self, peer: Peer, method: str) -> None:
         now = self._clock.unix_ms()
         if self._own_expires_unix_ms() <= now:
-            raise own_expired()
+            raise build_own_expiry_error()
         if peer.expires_unix_ms <= now:
             raise Unauthenticated(
                 "security.certificate_expired", f"the certificate of {peer} has expired", hint="renew the certificate"
@@ -244,7 +244,7 @@ class Guard(grpc.aio.ServerInterceptor):
         return error
 
 
-def own_expired() -> Unauthenticated:
+def build_own_expiry_error() -> Unauthenticated:
     """Returns the error for this node's expired certificate, which callers verify only when they connect."""
     return Unauthenticated(
         "security.own_certificate_expired",
@@ -262,7 +262,7 @@ def peer_of(context: Context) -> Peer:  # noqa: ARG001 - says where the answer h
 
 
 @contextmanager
-def calling(peer: Peer) -> Iterator[None]:
+def bind_caller(peer: Peer) -> Iterator[None]:
     """Sets the caller that `peer_of` returns, for a call that another API has admitted."""
     before = _caller.set(peer)
     try:
@@ -278,7 +278,7 @@ class PeerCache:
         self._cluster_id = cluster_id
         self._known: dict[bytes, Peer] = {}
 
-    def of(self, certificate: bytes) -> Peer:
+    def identify(self, certificate: bytes) -> Peer:
         """Returns the peer that the certificate identifies. Raises Unauthenticated or VersionRefused."""
         peer = self._known.get(certificate)
         if peer is None:

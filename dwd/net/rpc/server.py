@@ -22,7 +22,7 @@ from dwd.base.ids import NodeId
 from dwd.net.pki.credentials import Credential
 from dwd.net.pki.peers import Peer, PeerKind, parse_identity
 from dwd.net.rpc.admission import Admission, Bearers, CallInterceptor, Limits
-from dwd.net.rpc.guard import Guard, PeerCache, own_expired
+from dwd.net.rpc.guard import Guard, PeerCache, build_own_expiry_error
 from dwd.net.rpc.live import LiveCall, LiveCalls
 from dwd.net.rpc.options import server_options
 from dwd.runtime.observability.metrics import Audience, gauge
@@ -78,7 +78,7 @@ class RpcServer:
         self._unwatch: Callable[[], None] | None = None
         self._expires_unix_ms = _expiry(credential)
         self._guard = Guard(
-            identify=identify or PeerCache(credential.cluster_id).of,
+            identify=identify or PeerCache(credential.cluster_id).identify,
             admission=admission,
             live=self._live,
             clock=clock,
@@ -98,7 +98,7 @@ class RpcServer:
         """Adds a service before `start`: `add(lambda server: x_pb2_grpc.add_XServicer_to_server(servicer, server))`."""
         register(cast("grpc.aio.Server", _ByName(self._server)))
 
-    def guard_with(self, door: CallInterceptor) -> None:
+    def set_interceptor(self, door: CallInterceptor) -> None:
         """Makes every call pass through the interceptor. Call it before `start`."""
         self._guard.door = door
 
@@ -114,7 +114,7 @@ class RpcServer:
         try:
             port = self._server.add_secure_port(self._address, self._credentials())
         except RuntimeError as error:
-            raise cannot_listen(self._address) from error
+            raise diagnose_listen_failure(self._address) from error
         await self._server.start()
         self._unwatch = _open.watch(lambda: self._live.total)
         self._sweep_later()
@@ -193,7 +193,7 @@ class RpcServer:
         """Ends streams whose certificate has expired at either end, and counts them. It runs every SWEEP_SECONDS."""
         now = self._clock.unix_ms()
         if self._expires_unix_ms <= now:
-            return self.close_all(own_expired())
+            return self.close_all(build_own_expiry_error())
         error = Unauthenticated(
             "security.certificate_expired", "the caller's certificate or token has expired", hint="renew it"
         )
@@ -210,7 +210,7 @@ def _build_tls_config(credential: Credential) -> grpc.ServerCertificateConfigura
     )
 
 
-def cannot_listen(address: str) -> DwError:
+def diagnose_listen_failure(address: str) -> DwError:
     """Returns an error that says why `address` cannot be bound. It retries the bind, because gRPC gives no cause."""
     host, _, port = address.rpartition(":")
     try:

@@ -42,7 +42,7 @@ WIRE = WireVersions(least=1, most=1)
 UNSTATED = WireVersions(least=1, most=1)
 
 
-def stated(metadata: Iterable[tuple[str, str | bytes]]) -> WireVersions:
+def parse_wire_versions(metadata: Iterable[tuple[str, str | bytes]]) -> WireVersions:
     """Returns the caller's version range from its metadata. Raises InvalidArgument if it is malformed."""
     for key, value in metadata:
         if key == METADATA_KEY:

@@ -47,7 +47,7 @@ class DeviceMonitor:
         """
         opener = self.opener
         all_are_new = all(slot.id is None for slot in opener.slots)
-        await opener.survey()
+        await opener.scan_markers()
         for slot in opener.slots:
             self._under_way[slot] = self._tasks.spawn(opener.open(slot, at_start=True), name=str(slot.path))
         pending = set(self._under_way.values())

@@ -88,7 +88,7 @@ class DeviceOpener:
                 )
             )
 
-    async def survey(self) -> None:
+    async def scan_markers(self) -> None:
         """Reads all device markers at startup. If a device has two copies, the most recently used copy is chosen."""
         candidates: list[tuple[tuple[bool, bool], DeviceDir, Marker, Inspection]] = []
 
@@ -127,7 +127,7 @@ class DeviceOpener:
             _log.error("device out of service", **facts)
         return failure
 
-    async def is_back(self, slot: DeviceDir) -> bool:
+    async def has_marker(self, slot: DeviceDir) -> bool:
         """Returns whether the directory contains a device's marker."""
         try:
             return await self._run(slot, partial(self._setup.files.exists, slot.path / MARKER))

@@ -86,14 +86,14 @@ class DeviceSet:
     """All devices of this node, in the order of the settings."""
 
     def __init__(self, slots: list[DeviceDir], starts: StartTokens | None = None) -> None:
-        """With `starts`, `believe` renews start tokens itself, and may block. A daemon leaves that to its monitor."""
+        """With `starts`, `clear_suspicion` renews start tokens itself, and may block. A daemon leaves that to its monitor."""
         self.slots = slots
         self._starts = starts
 
     def open_devices(self) -> tuple[OwnDevice, ...]:
         return tuple(slot.device for slot in self.slots if slot.device is not None)
 
-    def believe(self, device: DeviceId) -> None:
+    def clear_suspicion(self, device: DeviceId) -> None:
         """Clears a device's `suspect` state, after the cluster has been told to check its fragments."""
         for slot in self.slots:
             if slot.id == device and slot.suspect:
@@ -101,12 +101,12 @@ class DeviceSet:
                     self._starts.renew(slot.path)
                 slot.suspect, slot.has_old_token = "", self._starts is None
 
-    def local(self) -> tuple[LocalDevice, ...]:
+    def describe_devices(self) -> tuple[LocalDevice, ...]:
         """Describes each device that is here or is expected here."""
         return tuple(_describe(slot, slot.id) for slot in self.slots if slot.id is not None and not slot.rejected)
 
     def list_unused(self) -> dict[str, str]:
-        """Returns the directories that `local` leaves out, each with the reason."""
+        """Returns the directories that `describe_devices` leaves out, each with the reason."""
         return {str(slot.path): slot.rejected or slot.reason for slot in self.slots if slot.id is None or slot.rejected}
 
 

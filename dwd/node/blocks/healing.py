@@ -92,7 +92,7 @@ async def open_healing(
         worker = RepairWorker(
             repairer=repairer, catalogue=catalogue, queue=queue, walker=walker, ledger=log, clock=clock
         )
-        unwatch = watch_healing(walker.counting, lambda: len(queue.parked), clock)
+        unwatch = watch_healing(walker.sum_counts, lambda: len(queue.parked), clock)
         storage.fragments.pacing.ceiling = float(settings.repair.bytes_per_second)
         try:
             yield HealContext(walker=walker, worker=worker, queue=queue, ledger=log, pacing=storage.fragments.pacing)
@@ -177,7 +177,7 @@ def _build_presence(
     return Presence(recount=recount, catalogue=catalogue, topology=topology, clock=clock, salvager=salvager)
 
 
-def follow_pace(view: ControlView, storage: Storage, node: NodeId) -> None:
+def watch_repair_pace(view: ControlView, storage: Storage, node: NodeId) -> None:
     """Applies the pace that operators set to this node's devices, now and whenever it changes."""
 
     def follow() -> None:

@@ -22,7 +22,7 @@ async def open_remotes(process: ProcessContext, meta: MetaClient) -> AsyncIterat
         await remotes.close()
 
 
-def tiers_on(process: ProcessContext, meta: MetaClient, remotes: Remotes) -> RemoteTiers:
+def build_remote_tiers(process: ProcessContext, meta: MetaClient, remotes: Remotes) -> RemoteTiers:
     """Returns the remote tiers, which store the blocks of some storage classes."""
     return RemoteTiers(
         remotes=remotes,

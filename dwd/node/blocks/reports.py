@@ -9,7 +9,7 @@ from dwd.base.clock import Clock
 from dwd.base.ids import DeviceId
 from dwd.blocks.devices.device_facts import DeviceState
 from dwd.blocks.devices.ports import DeviceService
-from dwd.blocks.healing.drain_progress import Remaining, remaining_on
+from dwd.blocks.healing.drain_progress import Remaining, count_remaining_blocks
 from dwd.blocks.healing.walker import Walker
 from dwd.blocks.placement.topology import Topology
 from dwd.meta.catalogue import BlockCatalogue
@@ -46,7 +46,7 @@ class NodeBlockReports:
     async def devices(self, *, recount: bool = True) -> tuple[DeviceReport, ...]:
         stats = {usage.device: usage for usage in await self._local.stats(recount=recount)}
         reports = []
-        for device in self._devices.local():
+        for device in self._devices.describe_devices():
             usage = stats.get(device.device)
             reports.append(
                 DeviceReport(
@@ -74,9 +74,11 @@ class NodeBlockReports:
         return self._devices.list_unused()
 
     def exposure(self) -> Exposure:
-        tally = self._walker.tally()
-        return Exposure(degraded=tally.degraded, at_risk=tally.at_risk, uncounted=self._walker.uncounted())
+        tally = self._walker.get_health_counts()
+        return Exposure(degraded=tally.degraded, at_risk=tally.at_risk, uncounted=self._walker.list_uncounted_shards())
 
     async def remaining_on(self, devices: Collection[DeviceId]) -> Remaining:
         """Counts what the rows of all shards still place on these devices. Raises Unavailable, DeadlineExceeded."""
-        return await remaining_on(self._meta, self._topology, devices, deadline=self._clock.monotonic() + PAGE_SECONDS)
+        return await count_remaining_blocks(
+            self._meta, self._topology, devices, deadline=self._clock.monotonic() + PAGE_SECONDS
+        )

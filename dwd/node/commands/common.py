@@ -12,8 +12,8 @@ from typing import Annotated, Any
 import typer
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.escaping import visible_lines
-from dwd.base.quantities import in_unit
+from dwd.base.escaping import escape_lines
+from dwd.base.quantities import convert_to_unit
 
 ConfigOption = Annotated[
     Path | None,
@@ -27,7 +27,7 @@ def seconds_option(least: int, meaning: str) -> Any:
 
     def seconds(text: object) -> float:
         with suppress(ValueError):
-            if (number := float(in_unit(str(text), "seconds"))) >= least:
+            if (number := float(convert_to_unit(str(text), "seconds"))) >= least:
                 return number
         raise typer.BadParameter(f"specify {least} or more seconds, or a duration like 5m")
 
@@ -35,7 +35,7 @@ def seconds_option(least: int, meaning: str) -> Any:
 
 
 @contextmanager
-def refusing_bad_values() -> Iterator[None]:
+def translate_argument_errors() -> Iterator[None]:
     """Raises InvalidArgument for an argument that is not UTF-8, and for a path that can name no file.
 
     Other OS errors propagate, because they may be a failure of the daemon.
@@ -54,5 +54,5 @@ def refusing_bad_values() -> Iterator[None]:
 
 
 def say(text: str) -> None:
-    sys.stdout.write((visible_lines(text) if sys.stdout.isatty() else text) + "\n")
+    sys.stdout.write((escape_lines(text) if sys.stdout.isatty() else text) + "\n")
     sys.stdout.flush()

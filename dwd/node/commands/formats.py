@@ -12,7 +12,7 @@ import typer
 from dwd.base.exits import Exit, exit_code
 from dwd.base.migrations import Scope
 from dwd.node.commands.common import ConfigOption, JsonFlag, say
-from dwd.runtime.importing import importing
+from dwd.runtime.importing import speed_up_imports
 
 if TYPE_CHECKING:
     from dwd.features.upgrade.offline.migrator import Run
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 def about(as_json: JsonFlag = False) -> None:
     """Show this release, the cluster versions it supports, and its formats and migrations."""
-    with importing():
+    with speed_up_imports():
         from dwd.base.releases import SERIES, THIS, THIS_SERIES
         from dwd.net.rpc.wire_versions import WIRE
         from dwd.node.data_dir.formats import FORMATS, MIGRATIONS
@@ -60,7 +60,7 @@ def trial(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
 
     The daemon can keep running. Run it as root or as the daemon's user.
     """
-    with importing():
+    with speed_up_imports():
         from dwd.base.version import VERSION
         from dwd.node.config.load import load
 
@@ -72,7 +72,7 @@ def trial(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
         "tried " + ", ".join(f"{what}: {count}" for what, count in verdict.tried.items()),
         f"dwd {VERSION} {'cannot' if verdict.faults else 'can'} run on the data of {settings.node.name}",
     ]
-    facts = {"faults": [fault.told for fault in verdict.faults], "notes": verdict.notes, "tried": verdict.tried}
+    facts = {"faults": [fault.json_fields for fault in verdict.faults], "notes": verdict.notes, "tried": verdict.tried}
     say(json.dumps(facts) if as_json else "\n".join(lines))
     if verdict.faults:
         raise typer.Exit(Exit.USAGE)
@@ -83,24 +83,24 @@ def examine(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
 
     Runs `check-config` and then `trial` in one process.
     """
-    with importing():
+    with speed_up_imports():
         from dwd.base.releases import THIS, THIS_SERIES
         from dwd.node.config.load import load_with_faults
-        from dwd.node.setup.check import faults_of
+        from dwd.node.setup.check import find_config_faults
         from dwd.runtime.clock import SystemClock
         from dwd.runtime.os_files import OsFiles
 
     settings, _, refused = load_with_faults(config, os.environ)
-    faults = refused or faults_of(settings, OsFiles(), clock=SystemClock()) or _run_trial(settings).faults
+    faults = refused or find_config_faults(settings, OsFiles(), clock=SystemClock()) or _run_trial(settings).faults
     series = {"series": THIS_SERIES.name, "follows": THIS_SERIES.follows, "version": THIS_SERIES.version}
     lines = [*map(str, faults), f"dwd {THIS} {'cannot' if faults else 'can'} run this node"]
-    say(json.dumps({**series, "faults": [fault.told for fault in faults]}) if as_json else "\n".join(lines))
+    say(json.dumps({**series, "faults": [fault.json_fields for fault in faults]}) if as_json else "\n".join(lines))
     if faults:
         raise typer.Exit(Exit.USAGE)
 
 
 def _run_trial(settings: Settings) -> TrialResult:
-    with importing():
+    with speed_up_imports():
         from dwd.node.data_dir.ownership import become_owner
         from dwd.node.upgrade.trial import Trial
         from dwd.runtime.clock import SystemClock, SystemRng
@@ -128,7 +128,7 @@ def migrate(
 
     The daemon migrates its own stores when it starts and stops. Only this command rewrites the settings file.
     """
-    with importing():
+    with speed_up_imports():
         from dwd.node.upgrade.migrate import migrate_node
 
     result = migrate_node(config, os.environ, dry_run=dry_run)

@@ -11,7 +11,7 @@ import typer
 
 from dwd.base.errors import DwError
 from dwd.node.commands.common import ConfigOption, say
-from dwd.runtime.importing import importing
+from dwd.runtime.importing import speed_up_imports
 
 pod = typer.Typer(
     name="pod", help="Run the steps that the Helm chart needs in its pods: prepare, examine.", no_args_is_help=True
@@ -30,17 +30,17 @@ def prepare(
     ] = None,
 ) -> None:
     """Create the cluster in the first pod, or join it in the others. Does not start the daemon. Safe to repeat."""
-    with importing():
+    with speed_up_imports():
         from dwd.features.upgrade.kubernetes.api import PodApi
         from dwd.node.config.load import load
-        from dwd.node.setup.pod import Preparation, in_zone_of
+        from dwd.node.setup.pod import Preparation, with_machine_zone
         from dwd.runtime.clock import SystemClock, SystemRng
         from dwd.runtime.private_files import write_private
 
     settings = load(config, os.environ)
     api = PodApi(settings.kubernetes.account_dir, os.environ)
     if machine and zone_label:
-        settings = asyncio.run(in_zone_of(settings, api, machine=machine, label=zone_label))
+        settings = asyncio.run(with_machine_zone(settings, api, machine=machine, label=zone_label))
     if zone_file is not None:
         write_private(zone_file, settings.node.zone.encode())
     clock, rng = SystemClock(), SystemRng()
@@ -58,17 +58,17 @@ def examine(
     from dwd.base.releases import THIS_SERIES
     from dwd.features.upgrade.kubernetes.core import release_check
     from dwd.node.config.load import load
-    from dwd.node.setup.check import faults_of
+    from dwd.node.setup.check import find_config_faults
     from dwd.runtime.clock import SystemClock
     from dwd.runtime.os_files import OsFiles
-    from dwd.runtime.system_errors import translated
+    from dwd.runtime.system_errors import translate_os_error
 
     try:
-        faults = tuple(map(str, faults_of(load(config, os.environ), OsFiles(), clock=SystemClock())))
+        faults = tuple(map(str, find_config_faults(load(config, os.environ), OsFiles(), clock=SystemClock())))
     except DwError as error:
         faults = (" ".join(error.message.split()),)
     say("\n".join(faults) or "the settings are valid")
     try:
-        report.write_bytes(release_check.report(Fitness(series=THIS_SERIES, faults=faults)))
+        report.write_bytes(release_check.encode_check_report(Fitness(series=THIS_SERIES, faults=faults)))
     except OSError as error:
-        raise translated(error, f"writing {report}") from error
+        raise translate_os_error(error, f"writing {report}") from error

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwd.base.escaping import shell_word
+from dwd.base.escaping import quote_for_shell
 from dwd.node.commands.common import say
-from dwd.runtime.importing import importing
+from dwd.runtime.importing import speed_up_imports
 
 if TYPE_CHECKING:
     from dwd.node.config.settings import Settings
@@ -41,7 +41,7 @@ def quickstart(
     # A container's process 1 has no default handlers. The steps before the daemon sets its own can stop anywhere.
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
-    with importing():
+    with speed_up_imports():
         from dwd.node.main import run_daemon
         from dwd.node.setup.desired_state import DesiredState, read_desired_state
         from dwd.node.setup.provisioning import provision
@@ -73,6 +73,6 @@ def _greet(folder: Path, settings: Settings) -> None:
         f"dwd is serving S3 at {endpoint(settings)}, from {folder}\n\n"
         "One node with one disk keeps one copy of each object (profile none). If the disk fails, all data is lost.\n"
         "To keep more copies, add disks or nodes: `dwctl help start-small-and-grow`\n\n"
-        f"In another terminal:\n  . {shell_word(folder / ENV)}\n  aws s3 mb s3://photos\n  dwctl cluster status\n\n"
+        f"In another terminal:\n  . {quote_for_shell(folder / ENV)}\n  aws s3 mb s3://photos\n  dwctl cluster status\n\n"
         "Press Ctrl-C to stop the store. Run the same command to start it again."
     )

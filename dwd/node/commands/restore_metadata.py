@@ -9,9 +9,9 @@ from typing import Annotated
 
 import typer
 
-from dwd.base.escaping import shell_word
+from dwd.base.escaping import quote_for_shell
 from dwd.node.commands.common import ConfigOption, JsonFlag, say
-from dwd.runtime.importing import importing
+from dwd.runtime.importing import speed_up_imports
 
 
 def restore_metadata(
@@ -27,7 +27,7 @@ def restore_metadata(
 
     Run it as root or as the daemon's user, with the daemon stopped. If it is interrupted, run it again.
     """
-    with importing():
+    with speed_up_imports():
         from dwd.base.ids import hex_id
         from dwd.base.units import format_instant
         from dwd.net.pki.identity import SEALING_FILE
@@ -69,4 +69,4 @@ def restore_metadata(
     say(f"  key file  {key_file}  (unchanged; keep a copy away from this machine)")
     for warning in result.warnings:
         say(f"warning: {warning}")
-    say(f"next: dwd run{f' --config {shell_word(config)}' if config else ''} (or start the service)")
+    say(f"next: dwd run{f' --config {quote_for_shell(config)}' if config else ''} (or start the service)")

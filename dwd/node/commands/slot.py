@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwd.base.escaping import shell_word
+from dwd.base.escaping import quote_for_shell
 from dwd.node.commands.common import ConfigOption, JsonFlag, say, seconds_option
-from dwd.runtime.importing import importing
+from dwd.runtime.importing import speed_up_imports
 
 if TYPE_CHECKING:
     from dwd.features.upgrade.slots.installer import InstallResult
@@ -57,7 +57,11 @@ def pack(
     manifest = artefact.pack(wheels, out, read_signing_key(key, keygen="dwd slot keygen").sign)
     facts = {"release": manifest.release, "wheels": len(manifest.wheels), "file": str(out)}
     summary = f"{out} contains {manifest.release} in {counted(len(manifest.wheels), 'wheel')}"
-    say(json.dumps(facts) if as_json else f"{summary}\nnext, on every node: dwd slot install {shell_word(out.name)}")
+    say(
+        json.dumps(facts)
+        if as_json
+        else f"{summary}\nnext, on every node: dwd slot install {quote_for_shell(out.name)}"
+    )
 
 
 @app.command(epilog="Example: dwd slot trust release.key.pub")
@@ -216,7 +220,7 @@ def run(
     """Run the active release until SIGTERM or SIGINT. Restarts it if it exits, and switches releases when the cluster
     requests it.
     """
-    with importing():
+    with speed_up_imports():
         from dwd.base.releases import Release
         from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
         from dwd.features.upgrade.slots.supervisor import Timeouts

@@ -35,7 +35,7 @@ def broken_rule(field: FieldInfo, error_type: str) -> tuple[str, str]:
     return next((rule for rule in rules if rule[0] == name), rules[0])
 
 
-def range_of(field: FieldInfo) -> str:
+def describe_range(field: FieldInfo) -> str:
     """Describes a setting's bounds, such as "from 20 to 1000". Returns an empty string if it has none."""
     low = next((m.ge for m in field.metadata if getattr(m, "ge", None) is not None), None)
     high = next((m.le for m in field.metadata if getattr(m, "le", None) is not None), None)
@@ -78,5 +78,5 @@ def rules_of(field: FieldInfo) -> Iterator[tuple[str, str]]:
             yield rule.name, rule.allowed
         if getattr(constraint, "pattern", None):
             yield "pattern", constraint.pattern
-    if range_of(field):
-        yield "range", range_of(field)
+    if describe_range(field):
+        yield "range", describe_range(field)

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
-from dwd.base.escaping import shell_word
+from dwd.base.escaping import quote_for_shell
 from dwd.base.user_files import read_keys
 from dwd.net.http.tls import load_pair, server_context
 from dwd.net.keys.fips import OpenSsl, require_fips
@@ -138,7 +138,9 @@ def _check_key_pair(listener: str, certificate: Path, key: Path, clock: Clock) -
         reason = getattr(error, "reason", None) or error
         yield Fault(path=f"tls.{listener}_key", message=f"{key} does not match {certificate}: {reason}")
     if key.stat().st_mode & 0o007:
-        yield Fault(path=f"tls.{listener}_key", message=f"{key} is world-readable", hint=f"chmod 640 {shell_word(key)}")
+        yield Fault(
+            path=f"tls.{listener}_key", message=f"{key} is world-readable", hint=f"chmod 640 {quote_for_shell(key)}"
+        )
 
 
 def _find_read_error(path: Path) -> str | None:
@@ -150,7 +152,7 @@ def _find_read_error(path: Path) -> str | None:
 
 
 def _listeners(settings: Settings, own_ports: Container[int]) -> Iterator[Fault]:
-    for name, address in settings.bound.items():
+    for name, address in settings.listen_addresses.items():
         if address.port in own_ports:
             continue
         reason = _find_bind_error(address)

@@ -11,7 +11,7 @@ almost none. `short` reports that case.
 
 from __future__ import annotations
 
-from dwd.net.rpc.bulk.tickets import BulkMode, lanes_max
+from dwd.net.rpc.bulk.tickets import BulkMode, get_bulk_socket_limit
 from dwd.node.config.client_limits import ADMIN_CONNECTIONS_MIN, choose_admin_connections, choose_s3_connections
 from dwd.node.config.settings import Settings
 from dwd.runtime.config.fd_budget import FdBudget
@@ -51,7 +51,7 @@ def fd_budget(settings: Settings, limit: int) -> FdBudget:
         + len(settings.devices) * FILES_A_DEVICE
         + FILES_OF_LOG
         + FILES_OF_PROCESS
-        + (0 if settings.rpc.bulk is BulkMode.OFF else 2 * lanes_max(limit))
+        + (0 if settings.rpc.bulk is BulkMode.OFF else 2 * get_bulk_socket_limit(limit))
     )
     total = sum(wanted.values())
     left = max(CONNECTIONS_MIN, limit - store, limit // 4)
@@ -63,7 +63,7 @@ def fd_budget(settings: Settings, limit: int) -> FdBudget:
     return FdBudget(limit=limit, needed=store + total, store=store, **wanted)
 
 
-def described(found: FdBudget) -> str:
+def describe_fd_budget(found: FdBudget) -> str:
     """Formats the budget as one line."""
     return (
         f"{found.limit} file descriptors, {found.needed} needed: {found.store} for the store, connections "

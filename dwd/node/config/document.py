@@ -11,7 +11,7 @@ from pathlib import Path
 from pydantic.fields import FieldInfo
 
 from dwd.base.units import KIB, format_bytes
-from dwd.node.config.accepted import is_automatic, is_size, range_of
+from dwd.node.config.accepted import describe_range, is_automatic, is_size
 from dwd.node.config.load import ENV_PREFIX, sections_of
 from dwd.node.config.settings import Settings
 from dwd.runtime.config.sections import Device
@@ -46,7 +46,7 @@ _EXAMPLES = {
 """Example values for keys whose default is missing or depends on the machine."""
 
 
-def document() -> str:
+def render_sample_config() -> str:
     """Returns the text of the sample settings file."""
     parts = [_HEAD]
     for name, model in sections_of(Settings).items():
@@ -59,7 +59,7 @@ def document() -> str:
 
 
 def _describe_field(field: FieldInfo) -> str:
-    bounds = range_of(field)
+    bounds = describe_range(field)
     return f"{field.description or ''} {bounds[:1].upper()}{bounds[1:]}." if bounds else field.description or ""
 
 

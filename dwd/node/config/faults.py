@@ -7,7 +7,7 @@ from pathlib import Path
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
-from dwd.base.validation.fields import Refusal, refused
+from dwd.base.validation.fields import Refusal, field_error
 
 
 @frozen
@@ -21,7 +21,7 @@ class Fault:
     allowed: str = "a value that is consistent with the other settings and this machine"
 
     @property
-    def told(self) -> dict[str, str]:
+    def json_fields(self) -> dict[str, str]:
         """The fault as commands print it in JSON."""
         return {"path": self.path, "message": self.message, "hint": self.hint}
 
@@ -30,7 +30,7 @@ class Fault:
         return f"{place}{self.message}" + (f" ({self.hint})" if self.hint else "")
 
 
-def refuse(source: Path | str | None, faults: Sequence[Fault]) -> InvalidArgument:
+def build_config_error(source: Path | str | None, faults: Sequence[Fault]) -> InvalidArgument:
     """Builds one error that lists all faults, one per line. Its fields come from the first fault."""
     count = "1 error" if len(faults) == 1 else f"{len(faults)} errors"
     lines = [f"{source or 'the environment'} has {count}:", *(f"  {fault}" for fault in faults)]
@@ -38,4 +38,6 @@ def refuse(source: Path | str | None, faults: Sequence[Fault]) -> InvalidArgumen
         code="config.invalid", message="\n".join(lines), hint="run `dwd config` for a description of every key"
     )
     first = faults[0]
-    return refused(first.path.partition(" ")[0] or "settings", first.rule, first.allowed, refusal, faults=len(faults))
+    return field_error(
+        first.path.partition(" ")[0] or "settings", first.rule, first.allowed, refusal, faults=len(faults)
+    )

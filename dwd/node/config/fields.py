@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from dwd.base.frozen import frozen
-from dwd.base.validation.fields import Refusal, declare, refused
+from dwd.base.validation.fields import Refusal, declare, field_error
 from dwd.node.config.accepted import rules_of
-from dwd.node.config.load import fault_of, sections_of
+from dwd.node.config.load import sections_of, validate_setting
 from dwd.node.config.settings import Settings
 
 
@@ -20,10 +20,10 @@ class SettingField:
     def check(self, text: str) -> None:
         """Validates a value in the format of an environment variable. Raises InvalidArgument."""
         section, _, key = self.name.partition(".")
-        fault = fault_of(section, key, text)
+        fault = validate_setting(section, key, text)
         if fault is not None:
             refusal = Refusal(code="config.invalid", message=f"{self.name} {fault.message}")
-            raise refused(self.name, fault.rule, fault.allowed, refusal)
+            raise field_error(self.name, fault.rule, fault.allowed, refusal)
 
 
 def declare_settings() -> None:

@@ -11,7 +11,7 @@ from typing import Any
 from dwd.base.frozen import frozen
 from dwd.base.releases import series_at
 from dwd.features.upgrade.offline.catalogue import OFFLINE
-from dwd.features.upgrade.offline.settings_text import holder_of
+from dwd.features.upgrade.offline.settings_text import find_parent_table
 from dwd.node.config.faults import Fault
 
 
@@ -27,12 +27,12 @@ class FormerName:
     """Whether the new name is also set."""
 
     @property
-    def works(self) -> bool:
+    def is_accepted(self) -> bool:
         return not self.doubled
 
     @property
     def fault(self) -> Fault:
-        """The message for the operator. It is only a warning if the name `works`."""
+        """The message for the operator. It is only a warning if the name `is_accepted`."""
         message = f"was renamed to {self.now} in dwd {series_at(self.version).name}"
         hint = "rename the variable" if self.found.isupper() else "run `dwd migrate`"
         if self.doubled:
@@ -46,7 +46,7 @@ def modernize_file(tree: dict[str, Any]) -> Iterator[FormerName]:
     """Renames the deprecated sections and keys in `tree`, and yields each deprecated name found."""
     for renaming in OFFLINE.renamings:
         for former, now in renaming.names:
-            holder, name = holder_of(tree, former)
+            holder, name = find_parent_table(tree, former)
             if name in holder:
                 new_name = now.rpartition(".")[2]
                 yield FormerName(found=former, now=now, version=renaming.version, doubled=new_name in holder)

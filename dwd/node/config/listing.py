@@ -14,7 +14,7 @@ from dwd.base.frozen import frozen
 from dwd.node.config.client_limits import choose_worker_bytes
 from dwd.node.config.load import is_secret, sections_of
 from dwd.node.config.settings import Settings
-from dwd.runtime.resources import suitable_workers, suits_device_processes
+from dwd.runtime.resources import can_fit_device_processes, choose_worker_count
 
 HIDDEN = "(set, not shown)"
 
@@ -29,10 +29,10 @@ class SettingRow:
     is_default: bool
 
 
-def listing(settings: Settings) -> tuple[SettingRow, ...]:
+def list_effective_settings(settings: Settings) -> tuple[SettingRow, ...]:
     """Lists every key, in the order of the settings file."""
-    workers = suitable_workers()
-    has_processes = settings.gateway.workers == workers and suits_device_processes(len(settings.devices))
+    workers = choose_worker_count()
+    has_processes = settings.gateway.workers == workers and can_fit_device_processes(len(settings.devices))
     chosen = {("gateway", "workers"): _format(workers), ("blocks", "device_processes"): _format(has_processes)}
     chosen["gateway", "worker_bytes_max"] = _format(choose_worker_bytes(settings))
     rows = (row for name in sections_of(Settings) for row in _list_section(name, getattr(settings, name)))

@@ -22,11 +22,11 @@ from dwd.base.toml_text import parse_toml
 from dwd.base.user_files import read_text
 from dwd.node.config.accepted import broken_rule
 from dwd.node.config.client_limits import choose_worker_bytes
-from dwd.node.config.faults import Fault, refuse
+from dwd.node.config.faults import Fault, build_config_error
 from dwd.node.config.former_names import FormerName, modernize_file, modernize_variables
 from dwd.node.config.quickstart_variables import QUICKSTART_VARIABLES
-from dwd.node.config.settings import Settings, relations
-from dwd.runtime.resources import suits_device_processes
+from dwd.node.config.settings import Settings, find_setting_conflicts
+from dwd.runtime.resources import can_fit_device_processes
 
 ENV_PREFIX = "DWD_"
 ENV_CONFIG = "DWD_CONFIG"
@@ -53,7 +53,7 @@ def load_with_former_names(path: Path | None, env: Mapping[str, str]) -> tuple[S
     """Does what `load` does, and also returns what was set under a former name."""
     settings, former, faults = load_with_faults(path, env)
     if faults:
-        raise refuse(path, faults)
+        raise build_config_error(path, faults)
     return settings, former
 
 
@@ -62,7 +62,7 @@ def load_with_faults(path: Path | None, env: Mapping[str, str]) -> tuple[Setting
     tree, faults = ({}, []) if path is None else _parse(path)
     variables = dict(env)
     former = [*modernize_file(tree), *modernize_variables(variables, ENV_PREFIX)]
-    faults += [name.fault for name in former if not name.works]
+    faults += [name.fault for name in former if not name.is_accepted]
     origins: dict[str, str] = {}
     faults += _override(tree, variables, origins)
     faults += _drop_unknown(tree, Settings, ())
@@ -73,7 +73,7 @@ def load_with_faults(path: Path | None, env: Mapping[str, str]) -> tuple[Setting
         gateway = settings.gateway.model_copy(update={"worker_bytes_max": choose_worker_bytes(settings)})
         settings = settings.model_copy(update={"gateway": gateway})
     wrong = {fault.path.partition(" ")[0] for fault in faults}
-    for fault, about in relations(settings):
+    for fault, about in find_setting_conflicts(settings):
         if not wrong.intersection(about):
             faults.append(_add_origin(fault, origins))
     return settings, former, faults
@@ -95,11 +95,11 @@ def load_leniently(path: Path | None, env: Mapping[str, str]) -> Settings:
     }
     settings, refused = _validate(tree, origins)
     if faults or refused:
-        raise refuse(path, [*faults, *refused])
+        raise build_config_error(path, [*faults, *refused])
     return settings
 
 
-def fault_of(section: str, key: str, text: str) -> Fault | None:
+def validate_setting(section: str, key: str, text: str) -> Fault | None:
     """Validates `text` as the value of one setting in isolation, and returns the fault, if any."""
     row: Tree = {key: text}
     if section == "device":
@@ -157,7 +157,7 @@ def _choose_processes(tree: Tree) -> None:
     if str(gateway.setdefault("workers", "auto")).lower() == "auto":
         blocks.setdefault("device_processes", "auto")
     if str(blocks.get("device_processes")).lower() == "auto" and isinstance(devices := tree.get("device"), list):
-        blocks["device_processes"] = suits_device_processes(len(devices))
+        blocks["device_processes"] = can_fit_device_processes(len(devices))
 
 
 def _drop_unknown(tree: Tree, model: type[BaseModel], place: Place) -> list[Fault]:

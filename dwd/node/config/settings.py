@@ -121,7 +121,7 @@ class Settings(Section):
         return self.listen.advertise or self.listen.grpc
 
     @property
-    def bound(self) -> dict[str, Address]:
+    def listen_addresses(self) -> dict[str, Address]:
         """The addresses that the daemon listens on, by the paths of their settings."""
         named = {f"listen.{name}": address for name, address in self.listen if address and name != "advertise"}
         if self.postgres.enabled:
@@ -131,7 +131,7 @@ class Settings(Section):
         return named
 
 
-def relations(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
+def find_setting_conflicts(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
     """Yields each conflict between settings, with the paths of all settings involved."""
     yield from _check_addresses(settings)
     yield from _check_directories(settings)
@@ -145,7 +145,7 @@ def supervisor_clashes(settings: Settings) -> Iterator[Fault]:
     """Yields a fault for each listener on the supervisor's address. An unsupervised daemon may use that address."""
     grpc = settings.listen.grpc
     reserved = Address(host=grpc.host, port=grpc.port + SUPERVISOR_PORT_OFFSET)
-    for name, address in settings.bound.items():
+    for name, address in settings.listen_addresses.items():
         if address.collides_with(reserved):
             yield Fault(
                 path=name,
@@ -188,7 +188,7 @@ def _check_addresses(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...
         if seed.is_wildcard or seed.port == 0:
             yield _fault((f"cluster.seeds[{index}]",), f"{seed} is not an address that nodes can connect to")
     taken: dict[int, list[tuple[str, Address]]] = {}
-    for name, address in settings.bound.items():
+    for name, address in settings.listen_addresses.items():
         for other, theirs in taken.get(address.port, []):
             if address.collides_with(theirs):
                 yield _fault((name, other), f"{address} is already used by {other}")

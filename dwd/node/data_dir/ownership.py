@@ -12,7 +12,7 @@ from dwd.base.errors import NotFound, PermissionDenied
 _STARTED_AS = os.getuid()
 
 
-def caller(env: Mapping[str, str]) -> str:
+def get_invoking_user(env: Mapping[str, str]) -> str:
     """Returns the name of the user who started this process, or of the one who called sudo."""
     try:
         return env.get("SUDO_USER") or pwd.getpwuid(_STARTED_AS).pw_name

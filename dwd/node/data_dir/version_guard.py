@@ -57,10 +57,10 @@ class VersionGuard:
         except VersionRefused as refusal:
             self._on_outside(refusal)
         else:
-            await self.mark()
+            await self.save_version()
         return Progress.IDLE
 
-    async def mark(self) -> None:
+    async def save_version(self) -> None:
         """Saves the highest active version of the local groups. Raises StorageFailed, Corrupt."""
         version = max(map(self._meta.version, filter(self._host.serves, self._host.groups())), default=0)
         # A new replica climbs through all earlier versions, which says nothing about its cluster.
@@ -98,6 +98,6 @@ async def guard_version(node_context: NodeContext, metadata: Metadata) -> AsyncI
         yield worker
     finally:
         try:
-            await worker.mark()
+            await worker.save_version()
         except DwError as error:
             _log.error("cannot save the active version", code=error.code, error=error.message)

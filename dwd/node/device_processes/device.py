@@ -72,7 +72,7 @@ class _Child(ChildProcess):
         self.metrics.absorb(report.metrics)
         recent_lines.absorb(report.log)
         self.leaving = report.leaving
-        self._device.note(self, report.status)
+        self._device.record_status(self, report.status)
         self._device.setup.on_report(self._device, report)
 
 
@@ -157,9 +157,9 @@ class DeviceProcess:
     async def update(self, method: Callable[[Any, *Ts], Awaitable[Status]], *arguments: *Ts) -> None:
         """Invokes a method of `DeviceServer` that returns the new status, and records that status."""
         child = self._require_child()
-        self.note(child, await invoke(child.line, method, *arguments))
+        self.record_status(child, await invoke(child.line, method, *arguments))
 
-    def note(self, child: _Child, status: Status) -> None:
+    def record_status(self, child: _Child, status: Status) -> None:
         child.status = status
         if status.poisoned:
             self._poisoned = status.reason
@@ -168,7 +168,7 @@ class DeviceProcess:
         """Raises Unavailable while no process responds."""
         _ = self._require_child()
 
-    def pass_on(self, connection: socket.socket, stream: NewStream) -> asyncio.Future[None]:
+    def send_socket(self, connection: socket.socket, stream: NewStream) -> asyncio.Future[None]:
         """Sends a copy of the socket to the process. Raises Unavailable.
 
         Returns a future that completes when the process exits.
@@ -225,5 +225,5 @@ class DeviceProcess:
             asyncio.get_running_loop().add_reader(streams, self._connect_sibling, streams)
             stack.callback(asyncio.get_running_loop().remove_reader, streams)
             stack.callback(child.metrics.close)
-            stack.callback(increments.before_export(self._supervisor.gather))
+            stack.callback(increments.register_gatherer(self._supervisor.collect_report))
             yield child

@@ -18,7 +18,7 @@ from dwd.blocks.devices.pacing import Pacing
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.rpc.client import FragmentClient, Stream
 from dwd.net.rpc.bulk.dialer import LazyStream
-from dwd.net.rpc.bulk.local import local_stream
+from dwd.net.rpc.bulk.local import open_local_stream
 from dwd.net.rpc.exchange.carrier import Opened
 from dwd.node.device_processes.device import DeviceProcess
 from dwd.node.device_processes.messages import NewStream
@@ -127,6 +127,6 @@ class _Client(FragmentClient):
 
 async def _connect(process: DeviceProcess, ending: ExitStack) -> Opened[Buffer]:
     def pass_on(far: socket.socket) -> None:
-        _ = process.pass_on(far, NewStream())
+        _ = process.send_socket(far, NewStream())
 
-    return await local_stream(pass_on, ending)
+    return await open_local_stream(pass_on, ending)

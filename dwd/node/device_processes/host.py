@@ -90,14 +90,16 @@ class ProcessHost:
 
     def pass_local(self, device: DeviceId, connection: socket.socket) -> None:
         """Passes a stream from another local process to the device's process. Raises Unavailable."""
-        _ = process_of(self._processes, device).pass_on(connection, NewStream())
+        _ = process_of(self._processes, device).send_socket(connection, NewStream())
 
     async def pass_bulk(self, device: DeviceId, bulk: BulkListener, context: Context) -> None:
         """Passes a bulk socket to the device's process. The daemon keeps a copy, to shut it down when the call ends."""
         process = process_of(self._processes, device)
         process.require_response()  # a refusal after the ticket would look like a firewall
         async with bulk.admit(context) as connection:
-            gone = process.pass_on(connection, NewStream(caller=certificate_of(context), credential=bulk.credential))
+            gone = process.send_socket(
+                connection, NewStream(caller=certificate_of(context), credential=bulk.credential)
+            )
             try:
                 _ = await asyncio.wait({gone})
             finally:
@@ -114,7 +116,7 @@ class ProcessHost:
     def _take(self, process: DeviceProcess, report: Report) -> None:
         self.fragments.pacing.reported[process.id] = report.status.repair_rate
         for finding in report.findings:
-            self.findings.keep(finding)
+            self.findings.enqueue(finding)
         if report.has_new_purge:
             self.purges.on_order()
 

@@ -34,7 +34,7 @@ from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.files import Buffer, Files
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.tasks import Tasks
-from dwd.runtime.threads import put_threads_behind, started_pool
+from dwd.runtime.threads import deprioritize_other_threads, start_thread_pool
 from dwd.runtime.workers import WorkerRunner
 
 
@@ -58,18 +58,18 @@ def run_process(descriptor: int, ports_of: PortsOf = lambda _: nullcontext(Proce
 
 
 async def _serve(descriptor: int, ports_of: PortsOf) -> None:
-    loop, heartbeats = asyncio.get_running_loop(), await SocketCarrier.over(socket.socket(fileno=descriptor))
+    loop, heartbeats = asyncio.get_running_loop(), await SocketCarrier.from_socket(socket.socket(fileno=descriptor))
     config = from_json(ProcessConfig, bytes(await heartbeats.read() or b""))
     prepare_process(config.options)
     _ = structlog.contextvars.bind_contextvars(device=hex_id(config.marker.device))
     async with AsyncExitStack() as stack:
         ports = await stack.enter_async_context(ports_of(config))
         tasks = await stack.enter_async_context(Tasks("device process", log_defect))
-        calls = await SocketCarrier.over(socket.socket(fileno=config.calls))
+        calls = await SocketCarrier.from_socket(socket.socket(fileno=config.calls))
         host = DeviceHost(ports.fragments(ports.clock), ports.files, ports.clock)
         daemon = IpcClient(calls, ports.clock, tasks)
         host.purges.shards = ShardClient(daemon)
-        server = DeviceServer(host, config, ports.vfs, started_pool(DEVICE_THREADS, "dwd-device"))
+        server = DeviceServer(host, config, ports.vfs, start_thread_pool(DEVICE_THREADS, "dwd-device"))
         streams = stack.enter_context(socket.socket(fileno=config.streams))
         server.rebuilds = RebuildService(config, host.fragments, streams, daemon, ports.clock, tasks)
         loop.add_reader(streams, _take_stream, streams, FragmentHandler(host.fragments, ports.clock), tasks)
@@ -78,7 +78,7 @@ async def _serve(descriptor: int, ports_of: PortsOf) -> None:
         WorkerRunner(tasks, ports.clock, SystemRng()).add(TrimWorker())
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
-        put_threads_behind()
+        deprioritize_other_threads()
 
         async def drain(_: IpcCall) -> bytes:
             await host.close()
@@ -102,7 +102,7 @@ async def _serve_stream(connection: socket.socket, stream: NewStream, handler: F
             if stream.caller:
                 carrier = await handshake.accept(connection.dup(), stream.credential, stream.caller, has_parts=True)
             else:
-                carrier = await SocketCarrier.over(connection.dup())
+                carrier = await SocketCarrier.from_socket(connection.dup())
             try:
                 await handler.serve(carrier)
             finally:

@@ -16,7 +16,7 @@ from dwd.base.errors import DeadlineExceeded, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, hex_id
 from dwd.base.json_form import from_json, to_json
-from dwd.blocks.healing.core.needs import maker_of
+from dwd.blocks.healing.core.needs import choose_rebuild_target
 from dwd.blocks.healing.rebuild_messages import NodeRebuilder, RebuildOrder, RebuildReport
 from dwd.blocks.placement.topology import Topology
 from dwd.blocks.reports import Reports
@@ -65,7 +65,7 @@ class RebuildDispatcher:
         """
         for block in order.blocks:
             targets = [target.device for target in block.make]
-            process = self.processes.get(maker_of(block.owned.stored, targets)) if targets else None
+            process = self.processes.get(choose_rebuild_target(block.owned.stored, targets)) if targets else None
             if process is not None and process.serves:
                 return process
         return None
@@ -78,7 +78,7 @@ class RebuildDispatcher:
             seconds=WORK_SHARE * seconds,
             options=self.options,
             credential=self.channels.credential,
-            addresses={node: address for node in nodes if (address := self.channels.leads_to(node))},
+            addresses={node: address for node in nodes if (address := self.channels.find_address(node))},
             devices=devices,
         )
         try:

@@ -23,7 +23,7 @@ from dwd.node.processes.calls import CALL_SECONDS, IpcClient
 from dwd.node.processes.methods import invoke
 from dwd.runtime.observability import recent_lines
 from dwd.runtime.observability.increments import IncrementTracker
-from dwd.runtime.processes import exit_without_memory
+from dwd.runtime.processes import exit_if_out_of_memory
 from dwd.runtime.worker import Progress
 
 FINDINGS_MAX = 1_000
@@ -62,7 +62,7 @@ class DeviceServer:
         pacing.ceiling, pacing.fixed = pace.repair_ceiling, pace.repair_fixed
         pacing.lag = lambda: max(pace.lag, self.rebuilds.lag_seconds if self.rebuilds else 0.0)
         host.scrub_days = lambda: pace.scrub_days
-        host.findings.done(findings := host.findings.first(FINDINGS_MAX))
+        host.findings.remove(findings := host.findings.peek(FINDINGS_MAX))
         has_new_purge, self._has_new_purge = self._has_new_purge, False
         metrics = self._metrics.take()
         own = ("device_process", hex_id(self._id))
@@ -143,7 +143,7 @@ class DeviceServer:
         self._has_new_purge = True
 
     def _build_status(self) -> Status:
-        exit_without_memory()  # or a write that failed for lack of it would count against the disk
+        exit_if_out_of_memory()  # or a write that failed for lack of it would count against the disk
         if (device := self._device) is None:
             return Status()
         return Status(

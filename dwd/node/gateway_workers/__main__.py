@@ -6,12 +6,12 @@ build must therefore never change.
 
 import sys
 
-from dwd.node.processes.build import join_daemon
-from dwd.runtime.importing import importing
+from dwd.node.processes.build import bind_to_daemon
+from dwd.runtime.importing import speed_up_imports
 
 if __name__ == "__main__":
-    join_daemon(sys.argv[1])
-    with importing():
+    bind_to_daemon(sys.argv[1])
+    with speed_up_imports():
         from dwd.node.gateway_workers.worker.process import run_worker
 
     run_worker(int(sys.argv[2]))

@@ -24,19 +24,19 @@ class ChangeCounters:
     """Writes the counters in the daemon. Workers inherit `descriptor`."""
 
     def __init__(self) -> None:
-        self.descriptor = portable.memory_file("dwd-board")
+        self.descriptor = portable.create_memory_file("dwd-board")
         os.ftruncate(self.descriptor, _BYTES)
         self._numbers = memoryview(mmap.mmap(self.descriptor, _BYTES)).cast("Q")
         self._lock = threading.Lock()
 
-    def post(self, parts: frozenset[Part], live: int) -> None:
+    def increment(self, parts: frozenset[Part], live: int) -> None:
         """Increments the counters of these parts. Any thread may call it, even after `close`."""
         with self._lock:
             self._numbers[0] = max(live, self._numbers[0])
             for part in parts:
                 self._numbers[_PLACES[part]] += 1
 
-    def post_suspects(self, generation: int) -> None:
+    def set_suspects_generation(self, generation: int) -> None:
         self._numbers[-1] = generation
 
     def close(self) -> None:

@@ -15,7 +15,7 @@ from dwd.base.errors import Unavailable
 from dwd.base.ids import DeviceId, NodeId
 from dwd.blocks.rpc.server import FragmentServer
 from dwd.net.rpc.bulk.dialer import BulkDialer, Retire
-from dwd.net.rpc.bulk.local import local_stream
+from dwd.net.rpc.bulk.local import open_local_stream
 from dwd.net.rpc.bulk.tickets import BulkMode
 from dwd.net.rpc.channels import Channels
 from dwd.net.rpc.exchange.carrier import Opened
@@ -41,7 +41,7 @@ class LocalDialer(BulkDialer):
         if node != self._own:
             return await super()._connect(node, part, methods, retire, ending)
         device = part.to_bytes(_DEVICE_BYTES)
-        return await local_stream(lambda far: socket.send_fds(self._local, [device], [far.fileno()]), ending)
+        return await open_local_stream(lambda far: socket.send_fds(self._local, [device], [far.fileno()]), ending)
 
 
 @contextmanager
@@ -52,7 +52,7 @@ def open_local_socket(
     daemon_end, worker_end = socket.socketpair(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
 
     async def serve(stream: socket.socket) -> None:
-        carrier = await SocketCarrier.over(stream)
+        carrier = await SocketCarrier.from_socket(stream)
         try:
             await server.serve(carrier)
         finally:

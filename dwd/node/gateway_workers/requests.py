@@ -72,7 +72,7 @@ class FinishedRequests:
     def __bool__(self) -> bool:
         return bool(self._waiting)
 
-    def follow(self, sampling_secret: bytes) -> None:
+    def set_sampling_secret(self, sampling_secret: bytes) -> None:
         """Sets the daemon's `Middleware.sampling_secret`, which selects the objects to track."""
         self._overwrites = Overwrites(sampling_secret) if sampling_secret else None
 
@@ -123,7 +123,7 @@ class FinishedRequests:
 
 
 def _may_show_ransomware(request: Request, overwrites: Overwrites) -> bool:
-    if request.code or not overwrites.is_followed(request.key):
+    if request.code or not overwrites.is_tracked(request.key):
         return False
     return request.size > 0 if request.effect is Effect.READ else looks_encrypted(request.sample)
 

@@ -70,7 +70,7 @@ class Nodes:
     async def topology(self) -> Topology:
         return await self._meta.read(GetTopology(), deadline=self._clock.monotonic() + READ_SECONDS)
 
-    async def lacking(self, is_so: Callable[[Held], bool]) -> tuple[tuple[NodeId, ...], tuple[str, ...]]:
+    async def find_failing_nodes(self, is_so: Callable[[Held], bool]) -> tuple[tuple[NodeId, ...], tuple[str, ...]]:
         """Returns the ids of all nodes, and the names of those that fail the predicate or do not respond."""
         rows = (await self.topology()).nodes
         results = await map_concurrent(rows, lambda row: self._satisfies(row, is_so), at_once=ASKED_AT_ONCE)
@@ -86,7 +86,7 @@ class Nodes:
     async def wait_for(self, job: RunningJob, is_so: Callable[[Held], bool], what: str) -> tuple[NodeId, ...]:
         """Waits until all nodes satisfy the predicate, and returns their ids."""
         while True:
-            nodes, missing = await self.lacking(is_so)
+            nodes, missing = await self.find_failing_nodes(is_so)
             if not missing:
                 return nodes
             await job.report(done=len(nodes) - len(missing), total=len(nodes), blocker=f"{what}: {first_few(missing)}")
@@ -123,7 +123,7 @@ class RotateAuthorityKind:
             raise SafetyRefused(
                 "authority.old_nodes", f"dwd is too old on these nodes: {first_few(old)}", hint="upgrade them first"
             )
-        _, away = await self._nodes.lacking(lambda _: True)
+        _, away = await self._nodes.find_failing_nodes(lambda _: True)
         warnings = [f"the job waits until these nodes are back or removed: {first_few(away)}"] if away else []
         if minutes == 0:
             warnings.append(
@@ -253,7 +253,7 @@ class DropAuthorityKind:
                 f"a rotation to CA {name} is in progress",
                 hint="cancel the rotation job; see `dwctl job list`",
             )
-        _, missing = await self._nodes.lacking(lambda held: held.issuer != name)
+        _, missing = await self._nodes.find_failing_nodes(lambda held: held.issuer != name)
         if missing:
             raise SafetyRefused(
                 "authority.in_use",

@@ -68,15 +68,15 @@ class NodeCertificate:
         for unwatch in self._unwatch:
             unwatch()
 
-    def also_show(self, shown: TlsServer) -> None:
+    def add_listener(self, shown: TlsServer) -> None:
         """Registers another listener that receives each new certificate."""
         self._servers.append(shown)
 
-    def standing(self) -> CertificateStatus:
+    def get_status(self) -> CertificateStatus:
         return CertificateStatus(
             life=identities.certificate_life(self.identity),
             issuer=identities.issuer_name(self.identity),
-            authorities=identities.authority_lives(self.identity),
+            authorities=identities.get_ca_validity_periods(self.identity),
             failing=self.failing,
         )
 
@@ -87,7 +87,7 @@ class NodeCertificate:
             return f"this node's certificate has expired: {self.failing or 'it is being renewed'}"
         return ""
 
-    async def show(self, *, certificate: bytes, key: bytes) -> None:
+    async def install(self, *, certificate: bytes, key: bytes) -> None:
         """Saves a new certificate, and uses it for all new connections. Raises Corrupt or StorageFailed."""
         present = self.identity
         self.identity = await asyncio.to_thread(
@@ -97,7 +97,9 @@ class NodeCertificate:
 
     async def trust(self, authorities: tuple[bytes, ...]) -> None:
         """Saves and applies the list of trusted CAs. Raises Corrupt or StorageFailed."""
-        self.identity = await asyncio.to_thread(identities.trust, self._directory, self.identity, authorities)
+        self.identity = await asyncio.to_thread(
+            identities.set_trusted_authorities, self._directory, self.identity, authorities
+        )
         self._apply_credential(identities.certificate_life(self.identity))
 
     def _apply_credential(self, before: Life) -> None:
@@ -113,5 +115,5 @@ class NodeCertificate:
 
     def _read_ca_seconds_left(self) -> list[tuple[float, dict[str, str | int]]]:
         now = self._clock.unix_ms()
-        lives = identities.authority_lives(self.identity)
+        lives = identities.get_ca_validity_periods(self.identity)
         return [(life.seconds_left(now), {"authority": name}) for name, life in lives.items()]

@@ -26,7 +26,7 @@ class KeyringSync:
         """`keep_at` is where the keyring is saved. It is None in a gateway worker, since the daemon saves it."""
         self._identity, self._ring, self._keep_at, self._view = identity, ring, keep_at, view
         self._seen = b""
-        ring.when_missing(self.refresh)
+        ring.set_refresh_callback(self.refresh)
 
     def refresh(self) -> None:
         """Saves and then adopts this node's keyring from the control group, unless it is older than the current one."""
@@ -39,7 +39,7 @@ class KeyringSync:
             if latest.active_version >= self._ring.active_version and not latest.has_keys_of(self._ring):
                 if self._keep_at is not None:
                     write_private(self._keep_at, row.sealed_keyring)
-                self._ring.adopt(latest)
+                self._ring.replace_keys(latest)
                 _log.info("the cluster's keys were rotated", version=latest.active_version, versions=latest.versions)
         except DwError as error:
             _log.error("cannot load this node's copy of the cluster keys", error=str(error))

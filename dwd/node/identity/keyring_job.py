@@ -93,7 +93,7 @@ class RotateKind:
             case 2:
                 await self._rewrap_keys(job, version)  # what came while the step before ended
                 topology = await self._topology()
-                rings = self._encrypt_for_nodes(topology, self._ring.retired())
+                rings = self._encrypt_for_nodes(topology, self._ring.without_old_keys())
                 await _propose(job, RetireKeys(version=version, rings=rings))
             case _:
                 raise InvariantViolation(f"{self.name} has no step {job.step}")
@@ -121,7 +121,7 @@ class RotateKind:
                 "keyring.changed", f"the keyring is already at version {present}", hint="start the rotation again"
             )
         await self._wait_for_keyring(job, lambda: self._ring.active_version == present)
-        rings = self._encrypt_for_nodes(topology, self._ring.rotated())
+        rings = self._encrypt_for_nodes(topology, self._ring.with_new_key())
         await _propose(job, RotateKeyring(version=version, rings=rings))
 
     async def _rewrap_keys(self, job: RunningJob, version: int) -> None:
@@ -186,14 +186,14 @@ def _get_keyring_version(topology: Topology) -> int:
 def _rewrap(rewrapper: Rewrapper, entry: SealedBox) -> bytes:
     match entry.kind:
         case BoxKind.AUTHORITY:
-            return rewrapper.authority_key(entry.box)
+            return rewrapper.rewrap_authority_key(entry.box)
         case BoxKind.ACCESS_KEY:
-            return rewrapper.access_key(entry.name, entry.box)
+            return rewrapper.rewrap_access_key(entry.name, entry.box)
         case BoxKind.BUCKET:
-            return rewrapper.bucket_key(entry.name, entry.box)
+            return rewrapper.rewrap_bucket_key(entry.name, entry.box)
         case BoxKind.NAMED_KEY:
             return rewrapper.named_key(entry.name, entry.box)
         case BoxKind.REMOTE:
-            return rewrapper.remote_keys(entry.name, entry.box)
+            return rewrapper.rewrap_remote_keys(entry.name, entry.box)
         case BoxKind.RECORD:
-            return rewrapper.record_secret(entry.name, entry.box)
+            return rewrapper.rewrap_record_secret(entry.name, entry.box)

@@ -18,7 +18,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import hex_id
 from dwd.base.user_files import read_keys, read_text
 from dwd.net.pki import identity as identities
-from dwd.net.pki.credentials import request_certificate, request_for
+from dwd.net.pki.credentials import build_csr, generate_key_and_csr
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.paths import paths_of
 from dwd.runtime import portable
@@ -43,9 +43,9 @@ async def issue(settings: Settings, name: str, role: str, out: Path, *, clock: C
     key_file = out / "operator.key"
     if portable.exists(key_file):
         key = read_keys(key_file)
-        request = request_for(key)
+        request = build_csr(key)
     else:
-        csr = request_certificate()
+        csr = generate_key_and_csr()
         key, request = csr.key, csr.request
     try:
         admitted = await ask_for_operator(

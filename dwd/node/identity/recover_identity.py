@@ -28,12 +28,12 @@ from dwd.meta.core.control import read
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.versions import KNOWN
 from dwd.meta.store import database
-from dwd.meta.store.database import SqliteTx, translated
+from dwd.meta.store.database import SqliteTx, translate_db_errors
 from dwd.meta.store.generations import Generations
 from dwd.net.keys.keyring import decrypt_keyring
 from dwd.net.pki import identity as identities
 from dwd.net.pki.authority import Authority, decrypt_authority
-from dwd.net.pki.credentials import certificate_pem, request_certificate
+from dwd.net.pki.credentials import certificate_pem, generate_key_and_csr
 from dwd.net.pki.identity import Identity
 from dwd.net.pki.peers import load_certificate
 from dwd.net.pki.trust import authorities_of, authority_name
@@ -41,7 +41,7 @@ from dwd.node.config.check import EARLIEST, LATEST
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.paths import claim_data, paths_of
 from dwd.node.identity.recoveries import Recovery, record
-from dwd.node.membership.removal import removed, require_not_removed
+from dwd.node.membership.removal import removed_self_error, require_not_removed
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 
@@ -87,7 +87,7 @@ def recover_identity(
         )
     claim = claim_data(files, paths, cluster=identity.cluster_id, node=identity.node_id)
     try:
-        stopped = read_stopped(paths, files, identity.cluster_id)
+        stopped = read_offline_control(paths, files, identity.cluster_id)
         _require_member(stopped.topology, identity, paths)
         checked = _require_expired(identity, stopped, clock, clock_is_right=clock_is_right)
         authority = _load_authority(identity, stopped.topology, files, paths)
@@ -96,7 +96,7 @@ def recover_identity(
         claim.release()
 
 
-def read_stopped(paths: Paths, files: Files, cluster: ClusterId) -> StoppedControl:
+def read_offline_control(paths: Paths, files: Files, cluster: ClusterId) -> StoppedControl:
     """Reads the local control group replica while the daemon is stopped.
 
     Raises NotFound (no replica), Corrupt (damaged or quarantined), VersionRefused or StorageFailed.
@@ -105,12 +105,12 @@ def read_stopped(paths: Paths, files: Files, cluster: ClusterId) -> StoppedContr
     live = generations.live()
     if live is None:
         raise NotFound("recover.no_control", f"{paths.groups} contains no replica of the control group", hint=NO_COPY)
-    reason = generations.quarantined()
+    reason = generations.quarantine_reason()
     if reason is not None:
         raise Corrupt(
             "recover.quarantined", f"the local replica of the control group cannot be trusted: {reason}", hint=NO_COPY
         )
-    with translated("reading the control group"):
+    with translate_db_errors("reading the control group"):
         connection = database.connect_reader(live, vfs="")
         try:
             database.check_identity(connection, cluster=cluster, group=CONTROL_GROUP, versions=KNOWN)
@@ -131,7 +131,7 @@ def _require_member(topology: Topology, identity: Identity, paths: Paths) -> Non
             hint="use another node",
         )
     if topology.node(identity.node_id) is None:
-        raise removed(identity.node_id, paths)
+        raise removed_self_error(identity.node_id, paths)
 
 
 def _require_expired(
@@ -204,7 +204,7 @@ def _sign(
 ) -> RecoveredIdentity:
     before, row = load_certificate(identity.credential.certificate), topology.node(identity.node_id)
     host = row.addresses.grpc.rpartition(":")[0].strip("[]") if row is not None else ""
-    csr = request_certificate()
+    csr = generate_key_and_csr()
     signed = authority.sign_node(
         csr.request,
         identity.node_id,
@@ -225,7 +225,7 @@ def _sign(
     )
     record(files, paths, recovery)
     present = [certificate_pem(ca) for ca in authorities_of(identity.credential.authority)]
-    trusting = identities.trust(paths.identity, identity, (*topology.authorities(), *present))
+    trusting = identities.set_trusted_authorities(paths.identity, identity, (*topology.authorities(), *present))
     renewed = identities.renew(paths.identity, trusting, certificate=signed, key=csr.key, clock=clock)
     return RecoveredIdentity(identity=renewed, recovery=recovery, checked=checked)
 

@@ -59,7 +59,7 @@ def record(files: Files, paths: Paths, recovery: Recovery) -> None:
     write_private(paths.recovered, json.dumps([asdict(entry) for entry in recent], indent=2).encode() + b"\n")
 
 
-def tell(files: Files, paths: Paths) -> None:
+def log_recoveries(files: Files, paths: Paths) -> None:
     """Logs a warning for each recorded recovery."""
     for recovery in recoveries(files, paths):
         _log.warning("this node's certificate was recovered", **asdict(recovery))

@@ -23,9 +23,9 @@ from dwd.meta.core.control.rows import ClusterRow
 from dwd.net.keys.keyring import Keyring
 from dwd.net.pki import identity as identities
 from dwd.net.pki.authority import decrypt_authority
-from dwd.net.pki.credentials import Credential, certificate_pem, request_certificate
+from dwd.net.pki.credentials import Credential, certificate_pem, generate_key_and_csr
 from dwd.net.pki.peers import load_certificate
-from dwd.net.pki.renewal import Alarm, alarm_of, is_due, life_of
+from dwd.net.pki.renewal import Alarm, alarm_of, get_validity_period, is_due
 from dwd.net.pki.trust import authorities_of, authority_name, bundle_of
 from dwd.node.context import NodeContext
 from dwd.node.identity.certificate import NodeCertificate
@@ -113,9 +113,9 @@ class CertificateWorker:
         A node with an empty data directory replays past rotations. If it signed with a dropped authority, no peer would
         accept it again.
         """
-        lives = identities.authority_lives(self._own.identity)
+        lives = identities.get_ca_validity_periods(self._own.identity)
         issued = lives[identities.issuer_name(self._own.identity)].begins_unix_ms
-        return life_of(load_certificate(authority)).begins_unix_ms < issued and not self._is_fresh()
+        return get_validity_period(load_certificate(authority)).begins_unix_ms < issued and not self._is_fresh()
 
     async def _trust(self, topology: Topology) -> None:
         """Trusts the CAs that the control group lists.
@@ -135,10 +135,10 @@ class CertificateWorker:
         if bundle == present:
             return
         await self._own.trust((*wanted, *retained))
-        _log.info("trusted CAs updated", authorities=sorted(identities.authority_lives(self._own.identity)))
+        _log.info("trusted CAs updated", authorities=sorted(identities.get_ca_validity_periods(self._own.identity)))
 
     def _is_due(self, signer: bytes) -> bool:
-        standing = self._own.standing()
+        standing = self._own.get_status()
         name = authority_name(signer)
         life = standing.authorities[name]
         return standing.issuer != name or is_due(standing.life, life, self._lasting, self._clock.unix_ms())
@@ -156,7 +156,7 @@ class CertificateWorker:
                 "this node cannot renew its certificate because its clock is wrong",
                 hint="correct this machine's clock; see `dwctl cluster status`",
             )
-        life = self._own.standing().life
+        life = self._own.get_status().life
         if self._find_backdate() is not None:
             return not self._is_fresh() and life.seconds_left(self._clock.unix_ms()) > RECOVERED_SECONDS_MIN
         calm = alarm_of(life, self._clock.unix_ms()) is Alarm.NONE
@@ -169,7 +169,7 @@ class CertificateWorker:
             certificate=cluster.authority_certificate,
             sealed_key=cluster.sealed_authority_key,
         )
-        csr = request_certificate()
+        csr = generate_key_and_csr()
         certificate = authority.sign_node(
             csr.request,
             self._own.identity.node_id,
@@ -178,7 +178,7 @@ class CertificateWorker:
             lasting=self._lasting,
             since=self._find_backdate(),
         )
-        await self._own.show(certificate=certificate, key=csr.key)
+        await self._own.install(certificate=certificate, key=csr.key)
         RENEWALS.add(1, outcome="renewed")
         life = identities.certificate_life(self._own.identity)
         _log.info(

@@ -17,7 +17,7 @@ from dwd.meta.core.control.queries import OperatorsAnswer, Topology
 from dwd.meta.core.control.rows import OperatorRow, Role, Standing
 from dwd.net.discovery.core.hints import Hints
 from dwd.net.pki.peers import Peer, PeerKind
-from dwd.node.membership.removal import refuse_removed
+from dwd.node.membership.removal import removed_peer_error
 
 NOT_LISTED = Access()
 ADMITTED_BY = "ask an admin to run `dwctl operator add`, or run `dwd operator-issue` on a node"
@@ -31,7 +31,7 @@ class Membership:
         self._own = own
         self._addresses = dict(peers)
         self._hints = Hints(own) if hints is None else hints
-        self._hints.follow(self._addresses)
+        self._hints.set_committed(self._addresses)
         self._names: Mapping[NodeId, str] = {}
         self._members: frozenset[NodeId] | None = None
         self._removed: frozenset[NodeId] = frozenset()
@@ -47,22 +47,22 @@ class Membership:
         self._members, self._names = members, {row.node: row.name for row in topology.nodes}
         self._removed = frozenset(row.node for row in topology.removed)
         self._addresses = {row.node: row.addresses.grpc for row in topology.nodes}
-        self._hints.follow(self._addresses)
+        self._hints.set_committed(self._addresses)
         return gone
 
-    def go_by(self, require_fresh: Callable[[], None]) -> None:
+    def set_freshness_check(self, require_fresh: Callable[[], None]) -> None:
         """Sets the check that refuses operator requests while the local control state is stale."""
         self._require_fresh = require_fresh
 
-    def introduce(self, addresses: Mapping[NodeId, str]) -> bool:
+    def add_addresses(self, addresses: Mapping[NodeId, str]) -> bool:
         """Adds addresses, and returns whether any was new. Ignores them once this node has the control state."""
         if self._members is not None or all(self._addresses.get(node) == host for node, host in addresses.items()):
             return False
         self._addresses = {**self._addresses, **addresses}
-        self._hints.follow(self._addresses)
+        self._hints.set_committed(self._addresses)
         return True
 
-    def committed(self) -> Mapping[NodeId, str]:
+    def get_committed_addresses(self) -> Mapping[NodeId, str]:
         """Returns the addresses from the control group, or the cached ones until its state is available."""
         return self._addresses
 
@@ -81,7 +81,7 @@ class Membership:
         """Returns the node's name, or its id if the name is unknown."""
         return self._names.get(node_id) or hex_id(node_id)
 
-    def admit_operators(self, answer: OperatorsAnswer) -> bool:
+    def update_operators(self, answer: OperatorsAnswer) -> bool:
         """Adopts the list of operators, and returns whether it changed.
 
         If the control group's version predates operators, every operator certificate has the admin role.
@@ -91,7 +91,7 @@ class Membership:
         self._operators = operators
         return changed
 
-    def operators_in_force(self) -> tuple[OperatorRow, ...]:
+    def list_enabled_operators(self) -> tuple[OperatorRow, ...]:
         """Returns the enabled operators, according to the local control state."""
         rows = (self._operators or {}).values()
         return tuple(row for row in rows if row.standing is Standing.ENABLED)
@@ -126,7 +126,7 @@ class Membership:
         match peer.kind:
             case PeerKind.NODE:
                 if peer.node_id is not None and peer.node_id in self._removed:
-                    raise refuse_removed(peer.node_id)
+                    raise removed_peer_error(peer.node_id)
                 known = self._members is None or peer.node_id in self._members
                 allowed = known and (access.nodes or method.startswith(NODE_SERVICES))
             case PeerKind.OPERATOR:

@@ -80,7 +80,7 @@ class RemovalWorker:
         return Progress.IDLE
 
 
-def refuse_removed(node: NodeId) -> PermissionDenied:
+def removed_peer_error(node: NodeId) -> PermissionDenied:
     """Builds the error that a removed node receives for every call."""
     return PermissionDenied(
         REMOVED,
@@ -99,7 +99,7 @@ def write_removed(files: Files, paths: Paths, identity: Identity, told_by: NodeI
         "told_by": hex_id(told_by),
     }
     files.write_durably(paths.removed, json.dumps(content).encode() + b"\n")
-    return removed(identity.node_id, paths)
+    return removed_self_error(identity.node_id, paths)
 
 
 def require_not_removed(files: Files, paths: Paths, identity: Identity) -> None:
@@ -112,10 +112,10 @@ def require_not_removed(files: Files, paths: Paths, identity: Identity) -> None:
     except (ValueError, KeyError, TypeError):
         return
     if is_own:
-        raise removed(identity.node_id, paths)
+        raise removed_self_error(identity.node_id, paths)
 
 
-def removed(node: NodeId, paths: Paths) -> SafetyRefused:
+def removed_self_error(node: NodeId, paths: Paths) -> SafetyRefused:
     return SafetyRefused(
         REMOVED,
         f"this node ({hex_id(node)}) was removed from its cluster and can no longer connect to it",

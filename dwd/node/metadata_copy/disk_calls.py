@@ -10,7 +10,7 @@ from concurrent.futures import Future
 from typing import Any, TypeVar
 
 from dwd.base.errors import DeadlineExceeded
-from dwd.runtime.system_errors import shortage, translated
+from dwd.runtime.system_errors import build_shortage_error, translate_os_error
 
 CALL_SECONDS = 20.0
 CALLS_MAX = 4
@@ -48,12 +48,12 @@ def start_call(work: Callable[[], T]) -> Future[T]:
         try:
             call.set_result(work())
         except OSError as error:
-            call.set_exception(translated(error, "accessing the metadata copy"))
+            call.set_exception(translate_os_error(error, "accessing the metadata copy"))
         except Exception as error:  # noqa: BLE001 - it belongs to whoever holds the future
             call.set_exception(error)
 
     try:
         threading.Thread(target=run, name="dwd-device-copy", daemon=True).start()
     except RuntimeError as error:
-        raise shortage(errno.EAGAIN, "starting a thread for the metadata copy") from error
+        raise build_shortage_error(errno.EAGAIN, "starting a thread for the metadata copy") from error
     return call

@@ -73,7 +73,7 @@ class Rebuilder:
             databases.make_child(list(parents.values()), from_json(Resharding, copy.origin.resharding), copy.group)
 
     def _unpack(self, snapshot: Snapshot, generations: Generations) -> None:
-        path, offset = generations.prepare(), 0
+        path, offset = generations.create_next(), 0
         with closing(self._files.open(path, create=True)) as file:
             for _, pages in read_records(self._files, self._device, snapshot.segment, self._key):
                 offset += file.write_at(offset, [pages])

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Conflict, Corrupt, InvalidArgument, NotFound, SafetyRefused, StorageFailed
-from dwd.base.escaping import shell_word
+from dwd.base.escaping import quote_for_shell
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome, encode_event
 from dwd.base.frozen import frozen
 from dwd.base.ids import hex_id
@@ -30,18 +30,18 @@ from dwd.meta.store.databases import stored_groups
 from dwd.net.keys.node_encryption import NodeKeyPair, key_pair_of
 from dwd.net.pki import identity as identities
 from dwd.node.config.settings import Settings
-from dwd.node.data_dir.ownership import become_owner, caller
+from dwd.node.data_dir.ownership import become_owner, get_invoking_user
 from dwd.node.data_dir.paths import check_owner, paths_of
 from dwd.node.data_dir.starts import StartTokens
 from dwd.node.metadata_copy.disk_calls import CALL_SECONDS
 from dwd.node.metadata_copy.manifest import DIRECTORY, MANIFEST, Manifest, identify_key, sort_newest_first
 from dwd.node.metadata_copy.node_files import decrypt_node_files
 from dwd.node.metadata_copy.rebuild import Rebuilder
-from dwd.node.metadata_copy.search import RESTORING, ask_devices, find_manifests, is_outgrown
+from dwd.node.metadata_copy.search import RESTORING, ask_devices, find_manifests, lacks_newer_nodes
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 from dwd.runtime.private_files import PRIVATE_DIRECTORY, write_private
-from dwd.runtime.system_errors import translated
+from dwd.runtime.system_errors import translate_os_error
 
 ACTION = "node:RestoreMetadata"
 OUTDATED_SECONDS = 3600.0
@@ -152,7 +152,7 @@ def _list_staleness_risks(settings: Settings, files: Files, manifest: Manifest) 
     markers, _ = ask_devices((device.path for device in settings.devices), read, CALL_SECONDS)
     missing = set(manifest.devices) - {marker.device for marker in markers.values()}
     doubts = [f"device {hex_id(device)} is missing and may have a newer copy" for device in sorted(missing)]
-    if is_outgrown(manifest, files, paths_of(settings)):
+    if lacks_newer_nodes(manifest, files, paths_of(settings)):
         doubts.append("other nodes have joined the cluster, and should have newer metadata")
     return doubts
 
@@ -177,7 +177,7 @@ def _prepare_directories(files: Files, paths: Paths, manifest: Manifest) -> None
         if not harmless.issuperset(files.list(paths.data)):
             check_owner(files, paths, cluster=manifest.cluster, node=manifest.node)
     for directory in (paths.identity, paths.data):
-        hint = f"create it for the daemon's user: install -d -o {os.geteuid()} -m 0700 {shell_word(directory)}"
+        hint = f"create it for the daemon's user: install -d -o {os.geteuid()} -m 0700 {quote_for_shell(directory)}"
         try:
             directory.mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)
         except OSError as error:
@@ -229,7 +229,7 @@ def _remove_partial_data(files: Files, paths: Paths) -> None:
         try:
             shutil.rmtree(directory)
         except OSError as error:
-            raise translated(error, f"removing {directory}") from error
+            raise translate_os_error(error, f"removing {directory}") from error
 
 
 def _write_identity(paths: Paths, manifest: Manifest, key: NodeKeyPair) -> None:
@@ -247,7 +247,7 @@ def _record_restore(files: Files, paths: Paths, manifest: Manifest, clock: Clock
         kind=Kind.ADMIN,
         outcome=Outcome.OK,
         action=ACTION,
-        user=f"host/{caller(os.environ)}",
+        user=f"host/{get_invoking_user(os.environ)}",
         detail=loss if with_data else "only the identity was restored",
     )
     files.make_directory(paths.audit)

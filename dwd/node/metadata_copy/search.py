@@ -52,7 +52,7 @@ def find_manifests(settings: Settings, files: Files, seconds: float) -> tuple[di
     return {device: manifest for device, manifest in results.items() if manifest is not None}, faults
 
 
-def is_outgrown(manifest: Manifest, files: Files, paths: Paths) -> bool:
+def lacks_newer_nodes(manifest: Manifest, files: Files, paths: Paths) -> bool:
     """Returns whether nodes have joined since the copy was written."""
     return bool(load_peers(files, paths).keys() - {manifest.node, *manifest.nodes})
 
@@ -99,12 +99,12 @@ def require_not_behind(
         ahead = [copy for copy in manifest.groups if copy.group not in ends or copy.index > ends[copy.group].index]
         is_ahead = any(stamp_ms(Stamp(copy.stamp)) > tolerated_ms for copy in ahead)
         if is_ahead or is_from_downtime(manifest, files, paths):
-            raise describe_outdated(paths, device)
+            raise outdated_error(paths, device)
     if not own and lacks_disks_at_ms > tolerated_ms and len(load_peers(files, paths).keys() - {node}) <= 1:
         record_downtime(files, paths, tolerated_ms, lacks_disks_at_ms)
 
 
-def describe_outdated(paths: Paths, device: Path) -> SafetyRefused:
+def outdated_error(paths: Paths, device: Path) -> SafetyRefused:
     return SafetyRefused(
         "node.metadata_lost",
         f"the metadata in {paths.data} is older than its copy on {device}",
@@ -123,7 +123,7 @@ def _find_usable(settings: Settings, files: Files, seconds: float) -> dict[Path,
         manifest = manifests[device]
         if manifest.superseded:
             superseded.add(manifest.node)
-        if manifest.node not in superseded and not is_outgrown(manifest, files, paths_of(settings)):
+        if manifest.node not in superseded and not lacks_newer_nodes(manifest, files, paths_of(settings)):
             usable[device] = manifest
     return usable
 

@@ -137,7 +137,7 @@ class CopySource:
         if path not in self._descriptors:
             self._descriptors[path] = self._files.open(path, writable=False)
         machine.checkpoint()
-        with database.translated("starting a snapshot"):
+        with database.translate_db_errors("starting a snapshot"):
             connection = database.connect_reader(path, vfs=self._vfs)
             database.read_position(connection)  # opens the WAL
             frames, moved = connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_PASSIVE)
@@ -150,7 +150,7 @@ class CopySource:
 
     def _check(self, connection: apsw.Connection, group: GroupId) -> None:
         """Keeps a database that a failing disk has corrupted from replacing a good snapshot."""
-        with database.translated("checking the database"):
+        with database.translate_db_errors("checking the database"):
             database.check_identity(connection, cluster=self._cluster, group=group, versions=KNOWN)
 
     def _find_database(self, group: GroupId) -> Path:

@@ -23,7 +23,7 @@ from dwd.node.metadata_copy.directory import Action, CopyDirectory, Reply, Reque
 from dwd.node.metadata_copy.disk_calls import DiskCalls
 from dwd.node.metadata_copy.downtimes import is_from_downtime
 from dwd.node.metadata_copy.manifest import Manifest
-from dwd.node.metadata_copy.search import describe_outdated
+from dwd.node.metadata_copy.search import outdated_error
 from dwd.node.metadata_copy.source import CopySource, Cut
 from dwd.node.metadata_copy.writer import CopyWriter
 from dwd.runtime.config.sections import MetadataCopyMode
@@ -114,7 +114,7 @@ class CopyTarget:
         if self._writer is None and self._is_quiet():
             self._start(self._update, self._load())
 
-    def follow(self, cut: Cut, sizes: Mapping[GroupId, int]) -> None:
+    def start_catch_up(self, cut: Cut, sizes: Mapping[GroupId, int]) -> None:
         """Starts the next write or snapshot that brings the copy up to `cut`."""
         writer = self._writer
         if writer is None or not self._update.is_ready(cut.monotonic):
@@ -183,7 +183,7 @@ class CopyTarget:
         context = self._context
         check = partial(is_from_downtime, stored, context.files, context.paths)
         if stored.node == context.identity.node_id and await self._calls.run(check):
-            error = describe_outdated(context.paths, self.path)
+            error = outdated_error(context.paths, self.path)
             context.on_fatal(error)
             raise error
 

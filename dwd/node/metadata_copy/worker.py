@@ -105,7 +105,7 @@ class MetadataCopy:
         now = self._clock.monotonic()
         await self._wait(lambda: all(target.logged_at >= now for target in self._list_following()), now, seconds)
 
-    async def allow_delete(self, age_seconds: float) -> None:
+    async def wait_until_deletable(self, age_seconds: float) -> None:
         """Waits until a restore would not need fragments that the metadata gave up `age_seconds` ago. Raises Busy.
 
         Deletes go ahead if the copy lacks space or has long been failing, because otherwise the disks would fill.
@@ -210,15 +210,15 @@ class MetadataCopy:
         if cut.superseded:  # every device is told, because one with an old copy may not be writable
             if any(target.is_active for target in self._known.values()):
                 for target in self._targets:
-                    target.follow(cut, {})
+                    target.start_catch_up(cut, {})
             return
         keepers = self._choose_keepers(cut)
         for target in self._targets:
             if target.scope is Scope.IDENTITY:
-                target.follow(replace(cut, groups={}), {})
+                target.start_catch_up(replace(cut, groups={}), {})
             elif target in keepers:
                 target.is_active = True
-                target.follow(cut, self._sizes)
+                target.start_catch_up(cut, self._sizes)
             elif target.is_active:
                 target.discard()
 
@@ -279,5 +279,5 @@ async def open_copy(
     """Opens the worker for a daemon, whose deletes of fragments then wait for the copy."""
     view, devices = metadata.client.view, storage.devices.open_devices
     async with MetadataCopy.open(context, metadata.host, storage.log, view, devices) as worker:
-        router.before_delete = worker.allow_delete
+        router.before_delete = worker.wait_until_deletable
         yield worker

@@ -167,7 +167,7 @@ class CopyWriter:
 
     async def _begin_group(self, status: GroupStatus, cut: Cut) -> GroupCopy:
         """Derives a new shard from its parents if its whole log is there, so the copy need not wait for a snapshot."""
-        origin = next((resharding for resharding in cut.reshardings if resharding.bears(status.group)), None)
+        origin = next((resharding for resharding in cut.reshardings if resharding.has_child(status.group)), None)
         if origin is None or not all(parent in cut.groups for parent in origin.parents):
             return _begin_at(status, status.applied)
         if status.last_term != FIRST_TERM:  # a sole voter writes one NOOP per process, before all other entries

@@ -12,7 +12,7 @@ from dwd.base.version import VERSION
 from dwd.runtime.processes import die_with_parent
 
 
-def join_daemon(build: str) -> None:
+def bind_to_daemon(build: str) -> None:
     """Makes this process die with its daemon, and exits now if the daemon runs another build."""
     die_with_parent()
     if build != build_on_disk():

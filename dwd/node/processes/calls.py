@@ -118,7 +118,7 @@ class IpcClient:
             answer = await self._rpc.ask(request, size=size_of(request), deadline=until, tag=verb)
         if span is not None and answer[0] == _TRACED:
             end = _SPANS.size + _SPANS.unpack_from(answer)[1]
-            span.adopt(bytes(answer[_SPANS.size : end]))
+            span.attach_remote_spans(bytes(answer[_SPANS.size : end]))
             answer = answer[end:]
         if answer[0]:
             raise wire.decode(bytes(answer[1:]))
@@ -144,7 +144,7 @@ async def answer_calls(carrier: SocketCarrier, handlers: Handlers, clock: Clock,
 
     def handle(calls: Sequence[Call[memoryview]], stream: ServerStream[memoryview, Pieces, Buffer]) -> None:
         for call in calls:
-            stream.carry_out(call, partial(answer, call.request))
+            stream.respond_in_task(call, partial(answer, call.request))
 
     limits = ServerLimits(requests_max=CALLS_MAX, window_bytes=WINDOW_BYTES)
     try:

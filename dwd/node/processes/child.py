@@ -52,7 +52,7 @@ class ChildProcess(ABC):
             _ = self.gone.cancel()
             _ = await _wait_for_exit(self._process)
 
-    async def fate(self) -> str:
+    async def describe_failure(self) -> str:
         """Describes what happened to a process whose heartbeat failed."""
         code = await _wait_for_exit(self._process)
         if code is None:
@@ -70,7 +70,7 @@ async def socket_pair(stack: AsyncExitStack) -> tuple[SocketCarrier, socket.sock
     """Creates a socket pair, and returns the daemon's end and the child's end."""
     daemon_end, child_end = socket.socketpair()
     stack.callback(child_end.close)
-    carrier = await SocketCarrier.over(daemon_end)
+    carrier = await SocketCarrier.from_socket(daemon_end)
     stack.callback(carrier.cut)
     return carrier, child_end
 

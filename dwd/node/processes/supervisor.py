@@ -130,7 +130,7 @@ class WorkerProcess:
         self._stopping.set()
         self.wake()
 
-    async def gather(self) -> None:
+    async def collect_report(self) -> None:
         """Collects the worker's report now, if it answers in time."""
         if self._child is not None and self.state is GatewayWorkerState.SERVING:
             _ = await asyncio.wait({self._tasks.spawn(self._child.heartbeat(), name="pulse")}, timeout=SILENT_SECONDS)
@@ -187,7 +187,7 @@ class WorkerProcess:
             if heartbeat.done():
                 self._delays.append(0.0 if starting else self._clock.monotonic() - sent)
                 self.lag_seconds = sorted(self._delays)[2]
-                return await child.fate() if heartbeat.exception() else ""
+                return await child.describe_failure() if heartbeat.exception() else ""
             if self._stopping.is_set() and (starting or waited >= SILENT_AT_STOP_SECONDS):
                 break
             if waited == SILENT_SECONDS and not starting:

@@ -13,14 +13,14 @@ from dwd.api.points import LISTENERS
 from dwd.api.rest.server import RestServer
 from dwd.api.s3.options import GatewayOptions
 from dwd.api.s3.server import S3Server
-from dwd.api.s3.sockets import s3_sockets
+from dwd.api.s3.sockets import open_s3_sockets
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.blocks.rpc.server import FragmentServer
 from dwd.cluster.failover.listener_state import ListenerState
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.rows import NodeAddresses
-from dwd.net.http.reloading_tls import ReloadingTls, tls_for
+from dwd.net.http.reloading_tls import ReloadingTls, load_listener_tls
 from dwd.node.background import Background
 from dwd.node.built_in import BUILT_IN
 from dwd.node.config.fields import declare_settings
@@ -85,7 +85,7 @@ class Listeners:
                 AdminHandlers(context.servicer),
                 GrpcInterceptor(context.middleware, context.role_of),
             )
-            network.server.guard_with(interceptor)
+            network.server.set_interceptor(interceptor)
             network.server.add(handlers.register)
             rest = rest_server(background, context, admin_tls)
             mount_console(rest, settings, context)
@@ -97,7 +97,7 @@ class Listeners:
                 stack.push_async_callback(tokens.stop)
                 await tokens.start()
             admin_port = await rest.start()
-            stack.callback(metadata.leave)
+            stack.callback(metadata.begin_shutdown)
             stack.push_async_callback(lambda: rest.stop(shutdown.seconds_left()))
             for listener in await LISTENERS.in_use(context):
                 await stack.enter_async_context(listener(context))
@@ -138,8 +138,8 @@ async def _start_s3(
     """Serves S3 from the daemon or its gateway workers until `stack` unwinds. Returns the port."""
     node_context = background.node_context
     workers = node_context.settings.gateway.workers
-    sockets = await s3_sockets(options, copies=workers or 1)
-    background.metadata.client.freshness.doors_open()
+    sockets = await open_s3_sockets(options, copies=workers or 1)
+    background.metadata.client.freshness.start_grace_period()
     if workers:
         health.add_started("gateway workers", worker_pool.why_not_started)
         fragments = FragmentServer(background.storage.fragments, node_context.clock)
@@ -150,12 +150,12 @@ async def _start_s3(
             s3,
             fragments,
             node_context.middleware,
-            stopping=background.survival.door.stopping,
+            stopping=background.survival.door.get_stop_admission,
             pins=background.object_context.pins,
             await_first_check=background.regions.await_first_check,
             pass_local=host.pass_local if isinstance(host := background.storage.host, ProcessHost) else None,
         )
-        await stack.enter_async_context(worker_pool.serving(s3, sockets, handler))
+        await stack.enter_async_context(worker_pool.run_workers(s3, sockets, handler))
     else:
         _ = s3.start_on(sockets)
     return int(sockets[0].getsockname()[1])
@@ -171,8 +171,8 @@ def _follow_keyring(node_context: NodeContext, metadata: Metadata, stack: AsyncE
 def _load_certificates(background: Background) -> tuple[ReloadingTls | None, ReloadingTls | None]:
     """Returns the TLS contexts of the admin and S3 listeners. Each reloads when its files change."""
     files = background.node_context.settings.tls
-    admin = tls_for("admin", files.admin_certificate, files.admin_key)
-    s3 = tls_for("s3", files.s3_certificate, files.s3_key)
+    admin = load_listener_tls("admin", files.admin_certificate, files.admin_key)
+    s3 = load_listener_tls("s3", files.s3_certificate, files.s3_key)
     for tls in (admin, s3):
         if tls is not None:
             background.workers.add(tls)
@@ -182,7 +182,9 @@ def _load_certificates(background: Background) -> tuple[ReloadingTls | None, Rel
 def _apply_admission(state: ListenerState, rest: RestServer, s3: S3Server, worker_pool: WorkerPool) -> None:
     """Lets the listeners turn clients away while this node is failed over or stopping."""
     rest.admission = s3.admission = state.admission
-    state.count(lambda: len(rest.clients) + s3.active + sum(worker.requests for worker in worker_pool.status()))
+    state.add_request_counter(
+        lambda: len(rest.clients) + s3.active + sum(worker.requests for worker in worker_pool.status())
+    )
 
 
 def _format_address(address: Address, port: int) -> str:

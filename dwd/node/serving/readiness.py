@@ -49,7 +49,7 @@ class CatchUpCheck:
         self._host, self._clock = host, clock
         self._behind = set(host.groups())
 
-    def why_not(self) -> str:
+    def why_not_ready(self) -> str:
         """Returns why the node is not ready, or an empty string."""
         if not self._behind:
             return ""
@@ -81,7 +81,7 @@ class CatchUpCheck:
         return self._host.serves(group) and not status.hindered and (patient or bool(status.leader_node))
 
 
-def health_of(node: NodeId, network: Network, metadata: Metadata, background: Background) -> Health:
+def build_health_checks(node: NodeId, network: Network, metadata: Metadata, background: Background) -> Health:
     """Returns the checks behind /health/started and /health/ready."""
     health = Health()
 
@@ -121,7 +121,7 @@ def health_of(node: NodeId, network: Network, metadata: Metadata, background: Ba
         health.add_ready("placed", check_placement)
     catching_up = CatchUpCheck(metadata.host, background.node_context.clock)
     _ = background.tasks.spawn(catching_up.run(metadata.client.freshness.is_fresh), name="catching up")
-    health.add_ready("replicas", catching_up.why_not)
+    health.add_ready("replicas", catching_up.why_not_ready)
     return health
 
 
@@ -134,7 +134,7 @@ def why_no_devices(topology: Topology | None, node: NodeId) -> str:
 
 def why_no_space(host: Host, shortages: DiskShortages, node: NodeId) -> str:
     """Returns a reason once the metadata disk's reserve is used up, unless no other node would serve clients better."""
-    reason, seconds = host.out_of_space() or ("", 0.0)
+    reason, seconds = host.get_space_blockage() or ("", 0.0)
     if seconds < OUT_OF_SPACE_SECONDS or not shortages.find_nodes_with_space() - {node}:
         return ""
     return f"the metadata disk is full ({reason}); free space on the file system of data_dir"
@@ -143,7 +143,7 @@ def why_no_space(host: Host, shortages: DiskShortages, node: NodeId) -> str:
 def why_not_placed(layout: Layout, devices: Iterable[DeviceView], node: NodeId) -> str:
     """Returns a reason while a new node waits for its first layout. Until then, the `auto` profile ignores it."""
     if any(device.node == node for device in layout.devices) or not any(
-        device.node == node and device.placed for device in devices
+        device.node == node and device.is_placeable for device in devices
     ):
         return ""
     return "the layout does not include this node yet; see `dwctl layout show`"

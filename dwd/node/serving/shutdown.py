@@ -11,7 +11,7 @@ import asyncio
 
 from dwd.base.admission import FAILED_DRAIN_SECONDS, Admission
 from dwd.cluster.failover.listener_state import ListenerState
-from dwd.meta.quorum_watch import until_quorum_is_lost
+from dwd.meta.quorum_watch import wait_for_quorum_loss
 from dwd.node.context import NodeContext
 from dwd.node.metadata import Metadata
 from dwd.runtime.tasks import Tasks
@@ -29,12 +29,12 @@ class GracefulShutdown:
         """Starts the shutdown, and returns when the listeners may close."""
         if failed:
             self._listener_state.stop(Admission.CLOSED)
-            self._metadata.leave()
+            self._metadata.begin_shutdown()
             self._drain_deadline = self._clock.monotonic() + FAILED_DRAIN_SECONDS
             return
         self._listener_state.stop(Admission.CLOSING)
         _ = self._tasks.spawn(self._leave_without_quorum(), name="quorum watch")
-        _ = await asyncio.gather(self._metadata.host.depart(), asyncio.sleep(self._times.notice_seconds))
+        _ = await asyncio.gather(self._metadata.host.drain_leaderships(), asyncio.sleep(self._times.notice_seconds))
         self._drain_deadline = self._clock.monotonic() + self._times.drain_seconds
 
     def seconds_left(self) -> float:
@@ -42,5 +42,5 @@ class GracefulShutdown:
         return max(0.0, self._drain_deadline - self._clock.monotonic())
 
     async def _leave_without_quorum(self) -> None:
-        await until_quorum_is_lost(self._metadata.client, self._clock)
-        self._metadata.leave(0.0)
+        await wait_for_quorum_loss(self._metadata.client, self._clock)
+        self._metadata.begin_shutdown(0.0)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dwd.api.admin.rpc.handlers import AdminHandlers
 from dwd.api.admin.tokens import role_of_bearer
 from dwd.api.plugins.registry import METHODS, require_method
-from dwd.api.rest.authentication import bearer_of, read_authorization, require_in_force
+from dwd.api.rest.authentication import bearer_of, read_authorization, require_valid_token
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied
 from dwd.base.validation.rates import Rate, Rates
@@ -36,11 +36,11 @@ class TokenAdmission:
     def identify(self, authorization: str) -> Peer:
         token, word = read_authorization(authorization)
         # No user is looked up: `check` refuses every token that acts as one.
-        return bearer_of(require_in_force(word, self._view.api_token(token), None, self._clock.unix_ms()))
+        return bearer_of(require_valid_token(word, self._view.api_token(token), None, self._clock.unix_ms()))
 
     def keep_rate(self, peer: Peer) -> None:
         """Raises an error if the peer has exceeded its rate limit."""
-        if error := self._rates.refusal(peer.name, self._clock.monotonic(), "rpc.too_many_calls"):
+        if error := self._rates.take_or_refuse(peer.name, self._clock.monotonic(), "rpc.too_many_calls"):
             raise error
 
     def check(self, peer: Peer, method: str) -> None:
@@ -65,7 +65,7 @@ def token_server(
     admission = TokenAdmission(metadata.client.view, metadata.client.freshness, clock, rate)
     address, credential = str(settings.listen.tokens), certificate.identity.credential
     server = RpcServer(address, credential, admission, clock=clock, limits=LIMITS, bearers=admission)
-    server.guard_with(interceptor)
+    server.set_interceptor(interceptor)
     server.add(handlers.register)
-    certificate.also_show(server)
+    certificate.add_listener(server)
     return server

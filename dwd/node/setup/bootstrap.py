@@ -32,7 +32,7 @@ FOUNDED_AT_ONCE = 8
 """How many groups are created concurrently. Each waits for a few disk syncs."""
 
 
-async def found_groups(host: Host, identity: Identity, bootstrap: Bootstrap, rng: Rng) -> None:
+async def create_initial_groups(host: Host, identity: Identity, bootstrap: Bootstrap, rng: Rng) -> None:
     """Creates the control group and the shards, each with this node as its only voter. Idempotent."""
     present = set(host.groups())
     missing = [group for group in _list_initial_groups(bootstrap) if group not in present]

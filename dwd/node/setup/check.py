@@ -23,7 +23,7 @@ from dwd.runtime.files import Files
 from dwd.runtime.processes import listening_ports, lock_holder
 
 
-def faults_of(settings: Settings, files: Files, *, clock: Clock) -> list[Fault]:
+def find_config_faults(settings: Settings, files: Files, *, clock: Clock) -> list[Fault]:
     """Returns all faults in the settings and in the resources that they name. Changes nothing."""
     paths = paths_of(settings)
     return [
@@ -48,7 +48,7 @@ def _find_own_ports(settings: Settings, paths: Paths) -> Container[int]:
     if daemon_pid is None:
         return ()
     ports = listening_ports(daemon_pid)
-    return {address.port for address in settings.bound.values()} if ports is None else ports
+    return {address.port for address in settings.listen_addresses.values()} if ports is None else ports
 
 
 def _check_data_dir(paths: Paths, files: Files, clock: Clock) -> Iterator[Fault]:

@@ -16,7 +16,7 @@ from dwd.features.backup.core.saved_control import SavedRemote
 from dwd.features.backup.repository.identities import Identity, read_identity
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import open_repository
-from dwd.features.backup.repository.targets.locations import of_this_host, open_target
+from dwd.features.backup.repository.targets.locations import open_target, read_aws_config
 from dwd.features.backup.restore.bootstrap import ORIGIN, BootstrapSpec
 from dwd.features.backup.restore.core.spec import RestoreSpec, parse_spec
 from dwd.features.backup.restore.source import requested_view
@@ -29,7 +29,7 @@ REMOTE = "backup-origin"
 _S3 = "s3://"
 
 
-def restore_order(location: str, identity: Path | None, options: Mapping[str, str], *, nodes: int) -> bytes:
+def build_restore_request(location: str, identity: Path | None, options: Mapping[str, str], *, nodes: int) -> bytes:
     """Returns the serialized restore request, which contains secrets. `options` are extra restore arguments.
 
     Raises InvalidArgument, NotFound, PermissionDenied, Corrupt.
@@ -54,7 +54,7 @@ async def _read_repository_secret(location: str, identity: Identity, spec: Resto
 
 def _make_remote() -> SavedRemote:
     """Returns the server that this machine's AWS settings name, so that every node can reach it."""
-    profile, server, _ = of_this_host()
+    profile, server, _ = read_aws_config()
     keys, bundle = host_keys(profile), os.environ.get("AWS_CA_BUNDLE")
     authority = read_keys(Path(bundle)) if bundle and not server.endpoint.startswith("http://") else b""
     if len(authority) > AUTHORITY_BYTES_MAX:

@@ -26,7 +26,7 @@ from dwd.net.keys.keyring import encrypt_keyring, new_keyring
 from dwd.net.keys.node_encryption import decrypt_box, encrypt_for, new_key_pair
 from dwd.net.pki import identity as identities
 from dwd.net.pki.authority import create_authority, encrypt_authority_key
-from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.pki.identity import Identity
 from dwd.net.pki.peers import parse_identity
 from dwd.node.config.settings import Settings
@@ -101,7 +101,7 @@ def initialise(
     cluster = ClusterId(secrets.token_hex(16))
     node = NodeId(rng.bits(ID_BITS))
     authority = create_authority(cluster, clock=clock)
-    csr = request_certificate()
+    csr = generate_key_and_csr()
     host, lasting = settings.advertise.host, timedelta(minutes=settings.identity.certificate_minutes)
     certificate = authority.sign_node(csr.request, node, clock=clock, names=(host,), lasting=lasting)
     ring, sealing, key = new_keyring(), new_key_pair(), first_key or new_access_key()

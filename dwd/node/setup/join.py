@@ -20,7 +20,7 @@ from dwd.meta.core.versions import NEWEST
 from dwd.net.keys.keyring import decrypt_keyring
 from dwd.net.keys.node_encryption import NodeKeyPair, key_pair_of, new_key_pair
 from dwd.net.pki import identity as identities
-from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.pki.identity import Identity
 from dwd.net.pki.tokens import cluster_of_token, decode_token
 from dwd.net.pki.trust import authority_names
@@ -119,7 +119,7 @@ def _load_or_start_join(paths: Paths, rng: Rng) -> _Pending:
             raise Corrupt(
                 "join.state_damaged", f"cannot read {paths.joining}", hint="delete the file and join with a new token"
             ) from error
-    csr, sealing = request_certificate(), new_key_pair()
+    csr, sealing = generate_key_and_csr(), new_key_pair()
     pending = _Pending(node=NodeId(rng.bits(ID_BITS)), request=csr.request, key=csr.key, sealing=sealing)
     document = {
         "node_id": hex_id(pending.node),

@@ -19,13 +19,13 @@ from dwd.features.upgrade.kubernetes.core.objects import Resource, ordinal_of
 from dwd.features.upgrade.kubernetes.join_secret import JoinSecret, secret_patch
 from dwd.features.upgrade.kubernetes.ports import ApiServer
 from dwd.net.pki import identity as identities
-from dwd.node.config.load import fault_of
+from dwd.node.config.load import validate_setting
 from dwd.node.config.settings import Settings
 from dwd.node.setup.initialise import initialise
 from dwd.node.setup.join import join
 from dwd.runtime import portable
 from dwd.runtime.private_files import PRIVATE
-from dwd.runtime.system_errors import translated
+from dwd.runtime.system_errors import translate_os_error
 
 POLL_SECONDS = 1.0
 TOKEN_SECONDS = 300.0
@@ -87,7 +87,7 @@ class Preparation:
     async def _claim_join_secret(self, join_secret: JoinSecret, cluster: str) -> None:
         notices = await join_secret.claim(cluster)
         if self.settings.node.name in notices.tokens:
-            await join_secret.leave(self.settings.node.name)
+            await join_secret.remove_token(self.settings.node.name)
 
     async def _publish_key(self, values: dict[str, str]) -> None:
         """Stores the first access key in a Secret for applications, unless that Secret already has data."""
@@ -96,7 +96,7 @@ class Preparation:
             await self.api.patch(Resource.SECRET, name, secret_patch(values))
 
 
-async def in_zone_of(settings: Settings, api: ApiServer, *, machine: str, label: str) -> Settings:
+async def with_machine_zone(settings: Settings, api: ApiServer, *, machine: str, label: str) -> Settings:
     """Returns the settings with the zone taken from the machine's label, if it has that label.
 
     Raises InvalidArgument if the label is not a valid zone name.
@@ -104,7 +104,7 @@ async def in_zone_of(settings: Settings, api: ApiServer, *, machine: str, label:
     zone = (await api.get(Resource.MACHINE, machine))["metadata"].get("labels", {}).get(label, "").lower()
     if not zone:
         return settings
-    if fault := fault_of("node", "zone", zone):
+    if fault := validate_setting("node", "zone", zone):
         raise InvalidArgument(
             "kubernetes.zone", f"the label {label} of {machine} {fault.message}", hint="choose another zoneLabel"
         )
@@ -134,4 +134,4 @@ def _make_private(*folders: Path) -> None:
                 if portable.is_file(file) and file.stat().st_mode & 0o077:
                     file.chmod(PRIVATE)
     except OSError as error:
-        raise translated(error, "restricting the permissions of the keys") from error
+        raise translate_os_error(error, "restricting the permissions of the keys") from error

@@ -25,13 +25,13 @@ from dwd.base.user_files import read_text
 from dwd.net.keys.access_keys import AccessKey
 from dwd.net.pki import identity
 from dwd.node.config.check import check
-from dwd.node.config.faults import refuse
+from dwd.node.config.faults import build_config_error
 from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
 from dwd.node.setup.initialise import initialise
 from dwd.runtime import portable
 from dwd.runtime.private_files import write_private
-from dwd.runtime.system_errors import translated
+from dwd.runtime.system_errors import translate_os_error
 
 CONFIG, ENV, OPERATOR = "dwd.toml", "env", "operator"
 MINIO_MARK = ".minio"
@@ -62,7 +62,7 @@ def prepare(
         if not portable.exists(config):
             _write_config(folder, listen, environment, clock)
     except OSError as error:
-        raise translated(error, f"creating a store in {folder}") from error
+        raise translate_os_error(error, f"creating a store in {folder}") from error
     settings = load(config, environment)
     for key, address in listen.items():
         if address != str(getattr(settings.listen, key)):
@@ -125,7 +125,7 @@ def _write_config(folder: Path, listen: Mapping[str, str], environment: Mapping[
         draft.flush()
         faults = check(load(Path(draft.name), environment), clock=clock)
     if faults:
-        raise refuse("a new store (use --s3, --admin and --grpc for other addresses)", faults)
+        raise build_config_error("a new store (use --s3, --admin and --grpc for other addresses)", faults)
     write_private(folder / CONFIG, text.encode())
 
 

@@ -75,7 +75,7 @@ class _Child(ChildProcess):
         self._has_worked, has_more = False, True
         while has_more:
             report = await invoke(self.line, Reporter.report)
-            self._meter.absorb(report.traffic)
+            self._meter.merge(report.traffic)
             self.leaving, has_more = report.leaving, report.has_more
 
     def call(self, request: Sequence[bytes]) -> list[bytes] | None:

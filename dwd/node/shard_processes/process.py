@@ -30,7 +30,7 @@ from dwd.node.shard_processes.connection import Connection
 from dwd.runtime.allocator import TrimWorker
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.os_files import OsFiles
-from dwd.runtime.processes import exit_without_memory
+from dwd.runtime.processes import exit_if_out_of_memory
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.workers import WorkerRunner
 
@@ -65,7 +65,7 @@ class Reporter:
         self.leaving = False
 
     async def report(self) -> ShardReport:
-        exit_without_memory()
+        exit_if_out_of_memory()
         traffic = self._meter.take(KEY_CHARACTERS_MAX)
         return ShardReport(traffic=traffic, has_more=self._meter.has_more(), leaving=self.leaving)
 
@@ -77,7 +77,7 @@ def run_process(descriptor: int, open_server: OpenServer = lambda: nullcontext(M
 
 
 async def _start(descriptor: int, open_server: OpenServer) -> None:
-    heartbeats = await SocketCarrier.over(socket.socket(fileno=descriptor))
+    heartbeats = await SocketCarrier.from_socket(socket.socket(fileno=descriptor))
     config = from_json(ShardProcessConfig, bytes(await heartbeats.read() or b""))
     prepare_process(config.options)
     async with open_server() as server:

@@ -12,7 +12,7 @@ from dwd.base.errors import Conflict, NotFound, SafetyRefused, Unavailable
 from dwd.base.ids import NodeId, hex_id
 from dwd.base.installation import Fitness
 from dwd.base.releases import Release, Series, skips_a_series
-from dwd.features.upgrade.slots.core.activation import ordered
+from dwd.features.upgrade.slots.core.activation import record_activation
 from dwd.features.upgrade.slots.link import ActiveLink
 from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
 from dwd.features.upgrade.slots.rpc.client import SupervisorClient
@@ -54,12 +54,12 @@ async def activate(
     """
     paths = paths_of(settings)
     link = ActiveLink(paths.slot, release_dir)
-    with suppress(Conflict), link.claimed():
+    with suppress(Conflict), link.lock_for_writing():
         activation, target = link.read(), str(release_dir.slot(release).release)
         # A machine that is not a node yet has no data that a release could refuse.
         if not force and identities.exists(paths.identity) and (activation is None or activation.release != target):
             await _require_fit(examiner_of(config, release_dir, paths, clock).examine, release, report)
-        link.write(ordered(activation, target, clock.unix_ms()))
+        link.write(record_activation(activation, target, clock.unix_ms()))
         return False
     identity = identities.load(paths.identity, clock=clock)
     channels = Channels(identity.credential, _NoDirectory())

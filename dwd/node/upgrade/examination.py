@@ -17,10 +17,12 @@ from dwd.runtime.config.paths import Paths
 
 
 def examiner_of(config: Path | None, release_dir: ReleaseDirectory, paths: Paths, clock: Clock) -> Examiner:
-    return Examiner(release_dir, config, marker=paths.owner, own_faults=partial(clashes, config), clock=clock)
+    return Examiner(
+        release_dir, config, marker=paths.owner, own_faults=partial(find_port_conflicts, config), clock=clock
+    )
 
 
-def clashes(config: Path | None) -> list[Fault]:
+def find_port_conflicts(config: Path | None) -> list[Fault]:
     """Returns the settings that clash with the supervisor's port.
 
     The daemon does not report these, because it may run without a supervisor. All other checks are left to the daemon,

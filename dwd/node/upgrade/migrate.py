@@ -10,12 +10,12 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, NodeId, parse_hex_id
 from dwd.base.releases import require_not_later
 from dwd.features.upgrade.offline.history import Applied
-from dwd.features.upgrade.offline.images import imaging
+from dwd.features.upgrade.offline.images import open_image_directory
 from dwd.features.upgrade.offline.migrator import Direction, Migrator, Run
 from dwd.node.config.load import load_with_former_names
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.data_marker import DataMarker, read_marker
-from dwd.node.data_dir.ownership import become_owner, caller
+from dwd.node.data_dir.ownership import become_owner, get_invoking_user
 from dwd.node.data_dir.paths import claim_data, paths_of
 from dwd.node.upgrade.offline import migrator_of, stores_of
 from dwd.runtime.clock import SystemClock
@@ -46,23 +46,23 @@ def migrate_node(config: Path | None, env: Mapping[str, str], *, dry_run: bool) 
         )
     marker = read_marker(files, paths.owner)
     require_not_later(marker.version, f"the data in {paths.data}", series=marker.series)
-    migrator = migrator_of(settings, files, SystemClock(), by=caller(env))
+    migrator = migrator_of(settings, files, SystemClock(), by=get_invoking_user(env))
     migrator.history.require_known(migrator.catalogue)
     notes = [
         str(name.fault) for name in former if name.found.isupper() or (name.version > marker.version and not dry_run)
     ]
     # The settings file is usually root's, and all else has to stay the daemon's.
-    runs = [] if config is None else migrator.rename(config.resolve(), marker.version, dry_run=dry_run)
+    runs = [] if config is None else migrator.rename_settings(config.resolve(), marker.version, dry_run=dry_run)
     become_owner(paths.identity)
     if dry_run:
-        with imaging(paths.images, patient=True) as images:
-            runs += migrator.rehearse(stores_of(settings), marker.version, images)
+        with open_image_directory(paths.images, patient=True) as images:
+            runs += migrator.dry_run(stores_of(settings), marker.version, images)
     else:
         migrator.record(runs)
         try:
             runs += _migrate_stores(settings, migrator, marker)
         except Conflict:
-            if any(migrator.catalogue.of(store.scope) for store in stores_of(settings)):
+            if any(migrator.catalogue.list_for_scope(store.scope) for store in stores_of(settings)):
                 notes.append("the daemon is running, so its stores were skipped; it migrates them when it restarts")
     return Migrated(version=marker.version, runs=runs, notes=notes, applied=migrator.history.rows())
 

@@ -17,7 +17,7 @@ from dwd.base.migrations import Scope
 from dwd.blocks.devices.device_index import INDEX
 from dwd.features.upgrade.offline.catalogue import OFFLINE
 from dwd.features.upgrade.offline.history import MigrationHistory
-from dwd.features.upgrade.offline.images import sweep
+from dwd.features.upgrade.offline.images import remove_stale_images
 from dwd.features.upgrade.offline.migrator import Direction, Migrator, Store
 from dwd.node.config.settings import Settings
 from dwd.node.context import NodeContext
@@ -39,7 +39,7 @@ def migrator_of(settings: Settings, files: Files, clock: Clock, *, by: str, vfs:
 
 
 @asynccontextmanager
-async def migrated(node_context: NodeContext) -> AsyncIterator[None]:
+async def run_offline_migrations(node_context: NodeContext) -> AsyncIterator[None]:
     """Migrates forward on entry and backward on exit. A failed migration is only logged.
 
     Raises VersionRefused if the history has a migration that this binary does not know.
@@ -63,7 +63,7 @@ async def migrated(node_context: NodeContext) -> AsyncIterator[None]:
             else:
                 log.error("a migration failed", code=run.error.code, error=run.error.message, hint=run.error.hint)
 
-    await asyncio.to_thread(sweep, node_context.paths.images)
+    await asyncio.to_thread(remove_stale_images, node_context.paths.images)
     await asyncio.to_thread(migrate, Direction.FORWARD)
     try:
         yield

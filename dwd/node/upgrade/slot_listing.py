@@ -49,7 +49,7 @@ class Listing:
 
     @property
     def _slots(self) -> list[Slot]:
-        return [self.release_dir.place(release) for release in self.release_dir.releases()]
+        return [self.release_dir.locate_slot(release) for release in self.release_dir.releases()]
 
     def _describe_role(self, slot: Slot) -> str:
         if self.activation is not None and self.activation.release == str(slot.release):

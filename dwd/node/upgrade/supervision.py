@@ -16,7 +16,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.installation import SUPERVISOR_PORT_OFFSET
 from dwd.base.releases import SERIES, THIS, Release
-from dwd.features.upgrade.slots.core.activation import ActivationRecord, ordered
+from dwd.features.upgrade.slots.core.activation import ActivationRecord, record_activation
 from dwd.features.upgrade.slots.link import ActiveLink
 from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, Slot, in_use
 from dwd.features.upgrade.slots.rpc.client import supervisor_address
@@ -27,10 +27,10 @@ from dwd.net.pki.identity import Identity
 from dwd.net.rpc.admission import Limits
 from dwd.net.rpc.server import RpcServer
 from dwd.node import standby
-from dwd.node.config.faults import refuse
+from dwd.node.config.faults import build_config_error
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.paths import load_peers, paths_of
-from dwd.node.upgrade.examination import clashes, examiner_of
+from dwd.node.upgrade.examination import examiner_of, find_port_conflicts
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.config.sections import LogFormat
 from dwd.runtime.config.values import PORT_MAX
@@ -62,11 +62,11 @@ async def supervise(
 ) -> None:
     """Supervises the daemon until SIGTERM or SIGINT. Raises DwError if it cannot start."""
     paths, address = paths_of(settings), supervisor_address(_require_grpc_address(settings))
-    if faults := clashes(config):
-        raise refuse(config, faults)
+    if faults := find_port_conflicts(config):
+        raise build_config_error(config, faults)
     identity = identities.load(paths.identity, clock=clock, although_expired=True)
     link = ActiveLink(paths.slot, release_dir)
-    with link.claimed(), in_use(Path(sys.prefix)):
+    with link.lock_for_writing(), in_use(Path(sys.prefix)):
         supervisor = Supervisor(
             release_dir,
             link,
@@ -74,7 +74,7 @@ async def supervise(
             arguments=partial(_build_daemon_arguments, config),
             patience=replace(patience, watchdog_seconds=notifier.ping_seconds / WATCHDOG_SHARE),
             clock=clock,
-            tell=notifier.status,
+            tell=notifier.report_status,
         )
         members = MembersOnly(lambda: {identity.node_id, *load_peers(OsFiles(), paths)})
         server = RpcServer(address, identity.credential, members, clock=clock, limits=LIMITS)
@@ -97,9 +97,9 @@ async def _wait_for_stop_signal(notifier: Notifier) -> None:
     stop_requested = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop_requested.set)
-    notifier.ready("the supervisor is ready")
+    notifier.report_ready("the supervisor is ready")
     await stop_requested.wait()
-    notifier.stopping()
+    notifier.report_stopping()
 
 
 async def _ping_and_reload(
@@ -108,7 +108,7 @@ async def _ping_and_reload(
     """Pings systemd's watchdog, and reloads the certificate and CAs whenever the daemon renews them."""
     last_mtimes: list[int] = []
     while True:
-        notifier.watchdog()
+        notifier.ping_watchdog()
         with suppress(OSError, DwError):  # the daemon tells what is wrong with them
             names = (identities.NODE_FILE, identities.AUTHORITY_FILE)
             if (mtimes := [(paths.identity / name).stat().st_mtime_ns for name in names]) != last_mtimes:
@@ -131,7 +131,7 @@ def _activate_first_release(
             f"no slot is active; installed in {release_dir.root}: {', '.join(map(str, installed)) or 'none'}",
             hint="choose one: dwd slot activate RELEASE" if installed else "install one: dwd slot install ARTEFACT",
         )
-    activation = ordered(None, str(release_dir.slot(initial or installed[0]).release), clock.unix_ms())
+    activation = record_activation(None, str(release_dir.slot(initial or installed[0]).release), clock.unix_ms())
     link.write(activation)
     return activation
 

@@ -20,7 +20,7 @@ from dwd.blocks.devices.marker import MARKER, read_marker
 from dwd.blocks.devices.volumes.fragment import decode_head
 from dwd.blocks.devices.volumes.index import FragmentIndex, IndexDamaged
 from dwd.blocks.devices.volumes.recovery import first_sequence, volume_name
-from dwd.features.upgrade.offline.images import TOO_LARGE, Images, imaging
+from dwd.features.upgrade.offline.images import TOO_LARGE, Images, open_image_directory
 from dwd.meta.codec import decode_envelope
 from dwd.meta.core.versions import KNOWN
 from dwd.meta.store import database
@@ -88,14 +88,14 @@ class Trial:
                 self._result.notes.append(f"{paths.data} contains no data yet")
         if version is not None:
             # Each part gets the whole budget for copies, and gives it back.
-            with imaging(paths.images) as images:
+            with open_image_directory(paths.images) as images:
                 self._try_groups(images, owner.cluster_id)
-            with imaging(paths.images) as images:
+            with open_image_directory(paths.images) as images:
                 for number, device in enumerate(self._settings.devices):
                     with self._record_faults(f"device[{number}].path", str(device.path)):
                         self._try_device(images, number, device.path, owner.cluster_id)
-            with imaging(paths.images) as images:
-                for run in self._migrator.rehearse(stores_of(self._settings), version, images):
+            with open_image_directory(paths.images) as images:
+                for run in self._migrator.dry_run(stores_of(self._settings), version, images):
                     with self._record_faults(_DATA, str(run.migration)):
                         if run.error is not None:
                             raise run.error
@@ -122,13 +122,16 @@ class Trial:
         """Copies a group's database, and returns whether it did. The daemon may drop or replace it at any time."""
         generations = Generations(folder_of(self._paths.groups, group), self._files)
         live = generations.live()
-        if live is None or generations.quarantined() is not None:
+        if live is None or generations.quarantine_reason() is not None:
             return False
         folder = folder_of(images.directory, group)
         try:
-            image = images.of_database(live, f"{folder.name}/{live.parent.name}/{DATABASE}")
+            image = images.snapshot_database(live, f"{folder.name}/{live.parent.name}/{DATABASE}")
         except NoSpace:
-            with database.translated("looking"), closing(database.connect_reader(live, vfs="", guest=True)) as reader:
+            with (
+                database.translate_db_errors("looking"),
+                closing(database.connect_reader(live, vfs="", guest=True)) as reader,
+            ):
                 database.check_identity(reader, cluster=cluster, group=group, versions=KNOWN, pages=False)
             raise
         except StorageFailed:
@@ -145,7 +148,7 @@ class Trial:
         """Copies and recovers the log. The copy may have a torn tail, which loses some entries but is not a fault."""
         for name in self._files.list(self._paths.log) if self._files.exists(self._paths.log) else ():
             try:
-                images.of_file(self._paths.log / name, f"log/{name}")
+                images.snapshot_file(self._paths.log / name, f"log/{name}")
             except StorageFailed:
                 if self._files.exists(self._paths.log / name):
                     raise
@@ -171,10 +174,10 @@ class Trial:
             return
         journal = read_marker(self._files, path, cluster).journal
         if self._files.exists(path / INDEX):
-            image = images.of_database(path / INDEX, f"device-{number}/{INDEX}")
+            image = images.snapshot_database(path / INDEX, f"device-{number}/{INDEX}")
             try:
                 with closing(FragmentIndex(str(image), journal)) as index:
-                    for segment in sorted(index.uses())[-VOLUMES_MAX:]:
+                    for segment in sorted(index.get_usage())[-VOLUMES_MAX:]:
                         self._read_volume(path / "volumes" / volume_name(segment), segment, journal, index)
             except IndexDamaged as error:
                 self._result.notes.append(f"the index of {path} would be rebuilt at startup: {error.message}")
@@ -185,7 +188,7 @@ class Trial:
 
         Compaction may remove the volume, and the scrubber handles corruption.
         """
-        places = index.lying(segment, 0, FRAGMENTS_A_VOLUME)
+        places = index.list_in_volume(segment, 0, FRAGMENTS_A_VOLUME)
         with suppress(StorageFailed), closing(self._files.open(path, writable=False)) as volume:
             first_sequence(volume.read_at(0, HEADER_BYTES), journal=journal, segment=segment)
             for _, place in places:

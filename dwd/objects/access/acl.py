@@ -112,7 +112,9 @@ def is_public(acl: Acl) -> bool:
     return any(grant.grantee in PUBLIC for grant in acl)
 
 
-def granted(action: Action, principal: Principal, acl: Acl, *, on_bucket: bool, without_public: bool) -> Grant | None:
+def find_grant(
+    action: Action, principal: Principal, acl: Acl, *, on_bucket: bool, without_public: bool
+) -> Grant | None:
     """Returns the grant that allows the action, if any. `without_public` ignores public grants.
 
     A bucket ACL covers the bucket and writes into it. An object ACL covers the object.

@@ -10,8 +10,8 @@ from __future__ import annotations
 import re
 from enum import Enum
 
-from dwd.objects.access.patterns import Pattern, parts_of
-from dwd.objects.access.policy_errors import PolicyRule, malformed
+from dwd.objects.access.patterns import Pattern, split_pattern
+from dwd.objects.access.policy_errors import PolicyRule, policy_error
 
 _PREFIX = "s3:"
 _OTHER_SERVICE = re.compile(r"(?!s3:)[a-z0-9-]+:[a-z0-9*?]+")
@@ -155,7 +155,7 @@ def is_of_other_service(text: str) -> bool:
     return len(name) <= 128 and bool(_OTHER_SERVICE.fullmatch(name) or _S3_CONTROL.fullmatch(name))
 
 
-def actions_like(text: str, *, on_cluster: bool = False) -> frozenset[Action]:
+def match_actions(text: str, *, on_cluster: bool = False) -> frozenset[Action]:
     """Returns the actions that match a case-insensitive wildcard pattern.
 
     Cluster actions match only with `on_cluster`. Raises InvalidArgument access.malformed_policy if nothing matches.
@@ -164,12 +164,12 @@ def actions_like(text: str, *, on_cluster: bool = False) -> frozenset[Action]:
     exact = _BY_LABEL.get(lower)
     if exact is not None and (on_cluster or not exact.on_cluster):
         return frozenset({exact})
-    pattern = Pattern(parts_of(lower))
+    pattern = Pattern(split_pattern(lower))
     matching = frozenset(
         action
         for label, action in _BY_LABEL.items()
         if (on_cluster or not action.on_cluster) and pattern.matches(label)
     )
     if not matching:
-        raise malformed(PolicyRule.ACTION, "Policy has invalid action", action=text[:128])
+        raise policy_error(PolicyRule.ACTION, "Policy has invalid action", action=text[:128])
     return matching

@@ -19,8 +19,8 @@ from dwd.base.frozen import frozen
 from dwd.objects.access.caller_names import compile_match
 from dwd.objects.access.context import Context
 from dwd.objects.access.keys import is_known_key
-from dwd.objects.access.policy_errors import PolicyRule, malformed
-from dwd.objects.access.texts import Match, match_of
+from dwd.objects.access.policy_errors import PolicyRule, policy_error
+from dwd.objects.access.texts import Match, compile_matcher
 from dwd.objects.access.values import read_address, read_date, read_network, read_number
 
 GROUPS, GROUPS_KEPT_FOR = "jwt:groups", "groups-kept-for"
@@ -81,10 +81,10 @@ def read_condition(name: str, key: str, given: tuple[str, ...], *, variables: bo
     if_exists = rest.endswith("IfExists") and rest != "NullIfExists"
     bare = rest.removesuffix("IfExists") if if_exists else rest
     if bare not in _MAKERS or (colon and quantifier not in {Values.ANY.value, Values.ALL.value}):
-        raise malformed(PolicyRule.CONDITION, f"Invalid Condition type : {name[:128]}")
+        raise policy_error(PolicyRule.CONDITION, f"Invalid Condition type : {name[:128]}")
     lower = key.lower()
     if not is_known_key(lower):
-        raise malformed(PolicyRule.CONDITION, "Policy has an invalid condition key", key=key[:128])
+        raise policy_error(PolicyRule.CONDITION, "Policy has an invalid condition key", key=key[:128])
     make, negated = _MAKERS[bare], "Not" in bare
     if bare.startswith(("String", "Arn")):
         match = compile_match(lower, given, lambda texts: make(texts, variables), restricts=allows == negated)
@@ -106,16 +106,16 @@ Maker = Callable[[tuple[str, ...], bool], Match]
 
 
 def _compile_equals(given: tuple[str, ...], variables: bool) -> Match:
-    return match_of(given, variables=variables, wildcards=False)
+    return compile_matcher(given, variables=variables, wildcards=False)
 
 
 def _compile_ignore_case(given: tuple[str, ...], variables: bool) -> Match:
-    match = match_of(given, variables=variables, wildcards=False, folded=True)
+    match = compile_matcher(given, variables=variables, wildcards=False, folded=True)
     return lambda value, context: match(value.casefold(), context)
 
 
 def _compile_like(given: tuple[str, ...], variables: bool) -> Match:
-    return match_of(given, variables=variables)
+    return compile_matcher(given, variables=variables)
 
 
 def _compile_arn(given: tuple[str, ...], variables: bool) -> Match:
@@ -124,8 +124,8 @@ def _compile_arn(given: tuple[str, ...], variables: bool) -> Match:
     for text in given:
         parts = _ARN.fullmatch("*:*:*:*:*:*" if text == "*" else text)
         if parts is None:
-            raise malformed(PolicyRule.CONDITION, "Invalid ARN in Conditions", value=text[:128])
-        arn_matchers.append([match_of((part,), variables=variables) for part in parts.groups()])
+            raise policy_error(PolicyRule.CONDITION, "Invalid ARN in Conditions", value=text[:128])
+        arn_matchers.append([compile_matcher((part,), variables=variables) for part in parts.groups()])
 
     def match(value: str, context: Context) -> bool:
         value_parts = value.split(":", _ARN_PARTS - 1)
@@ -141,7 +141,7 @@ def _compile_bool(given: tuple[str, ...], variables: bool) -> Match:
     del variables
     accepted = {value.lower() for value in given}
     if not accepted <= {"true", "false"}:
-        raise malformed(PolicyRule.CONDITION, "Invalid boolean value in Conditions", value=",".join(given)[:128])
+        raise policy_error(PolicyRule.CONDITION, "Invalid boolean value in Conditions", value=",".join(given)[:128])
     return lambda value, _context: value.lower() in accepted
 
 
@@ -151,7 +151,7 @@ def _compile_address(given: tuple[str, ...], variables: bool) -> Match:
     for text in given:
         network = read_network(text)
         if network is None:
-            raise malformed(PolicyRule.CONDITION, "Invalid IP address in Conditions", value=text[:128])
+            raise policy_error(PolicyRule.CONDITION, "Invalid IP address in Conditions", value=text[:128])
         networks.append(network)
 
     def match(value: str, _context: Context) -> bool:
@@ -172,7 +172,7 @@ def _make_comparison(
         for text in given:
             number = read(text)
             if number is None:
-                raise malformed(PolicyRule.CONDITION, f"Invalid {type_name} in Conditions", value=text[:128])
+                raise policy_error(PolicyRule.CONDITION, f"Invalid {type_name} in Conditions", value=text[:128])
             operands.append(number)
 
         def match(value: str, _context: Context) -> bool:

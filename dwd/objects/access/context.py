@@ -39,7 +39,7 @@ class Context:
                 )
         return key_values
 
-    def trust_email(self) -> Context | None:
+    def with_unverified_email(self) -> Context | None:
         """Returns the context with the unverified address as `jwt:email`, or None if there is no such address."""
         if not (address := self.values(f"jwt:{UNVERIFIED_EMAIL}")):
             return None

@@ -25,7 +25,7 @@ from enum import Enum
 
 from dwd.base.conflict_keys import CONFLICT_MARK, original_key
 from dwd.base.frozen import frozen
-from dwd.objects.access.acl import Acl, granted
+from dwd.objects.access.acl import Acl, find_grant
 from dwd.objects.access.actions import Action
 from dwd.objects.access.context import Context
 from dwd.objects.access.ownership import Ownership
@@ -106,9 +106,9 @@ class Request:
         """The resource's ARN without the `arn:aws:s3:::` prefix."""
         return self.bucket if self.key is None else f"{self.bucket}/{self.key}"
 
-    def trust_email(self) -> Request | None:
+    def with_unverified_email(self) -> Request | None:
         """Returns the request with a role session's unverified email as `jwt:email`, or None if there is none."""
-        context = self.context.trust_email() if self.principal.user.startswith(ROLE) else None
+        context = self.context.with_unverified_email() if self.principal.user.startswith(ROLE) else None
         return None if context is None else replace(self, context=context)
 
 
@@ -134,7 +134,7 @@ def decide(request: Request, rules: BucketRules) -> Decision:
     decision = _find_bucket_denial(request, rules, owns=owns) or _decide_by_bucket(request, rules, owns=owns)
     if not decision.allowed and decision.reason is not Reason.POLICY_DENIES:
         decision = _find_identity_permission(request) or decision
-    if decision.allowed and (with_email := request.trust_email()):
+    if decision.allowed and (with_email := request.with_unverified_email()):
         decision = decide(with_email, rules)
     has_policies = rules.policy is not None or request.rights is not None
     if not has_policies or not decision.allowed or request.key is None or CONFLICT_MARK not in request.key:
@@ -145,7 +145,7 @@ def decide(request: Request, rules: BucketRules) -> Decision:
 
 def decide_on_cluster(request: Request) -> Decision:
     """Decides an action that concerns no existing bucket."""
-    if (with_email := request.trust_email()) and not (decision := decide_on_cluster(with_email)).allowed:
+    if (with_email := request.with_unverified_email()) and not (decision := decide_on_cluster(with_email)).allowed:
         return decision
     rights = request.rights
     if rights is not None and (refusal := _find_identity_denial(request, rights)):
@@ -163,9 +163,9 @@ def _find_identity_denial(request: Request, rights: Rights) -> Decision | None:
     """Returns the refusal by the caller's own policies, if there is one. No bucket can overrule it."""
     arguments = request.action, request.principal, request.resource, request.context
     for policy in (rights.attached, *rights.limits):
-        if denied := policy.denial(*arguments):
+        if denied := policy.find_deny(*arguments):
             return Decision(allowed=False, reason=Reason.IDENTITY_DENIES, statement=denied.label)
-    if any(limit.permission(*arguments) is None for limit in rights.limits):
+    if any(limit.find_allow(*arguments) is None for limit in rights.limits):
         return Decision(allowed=False, reason=Reason.OUTSIDE_LIMIT)
     return None
 
@@ -173,7 +173,7 @@ def _find_identity_denial(request: Request, rights: Rights) -> Decision | None:
 def _find_identity_permission(request: Request) -> Decision | None:
     if request.rights is None:
         return None
-    allowed = request.rights.attached.permission(request.action, request.principal, request.resource, request.context)
+    allowed = request.rights.attached.find_allow(request.action, request.principal, request.resource, request.context)
     return Decision(allowed=True, reason=Reason.IDENTITY_ALLOWS, statement=allowed.label) if allowed else None
 
 
@@ -181,7 +181,7 @@ def _find_bucket_denial(request: Request, rules: BucketRules, *, owns: bool) -> 
     """Returns the denial by the bucket policy or the public access block, if any."""
     if rules.policy is None:
         return None
-    denied = rules.policy.denial(request.action, request.principal, request.resource, request.context)
+    denied = rules.policy.find_deny(request.action, request.principal, request.resource, request.context)
     if denied is not None:
         return Decision(allowed=False, reason=Reason.POLICY_DENIES, statement=denied.label)
     if rules.block.restrict_public_buckets and rules.policy_is_public and not (owns or request.principal.service):
@@ -203,7 +203,7 @@ def _decide_by_bucket(request: Request, rules: BucketRules, *, owns: bool) -> De
     elif owns_object and action in _ON_UPLOADS:
         return Decision(allowed=True, reason=Reason.OWNS_UPLOAD)
     elif rules.policy is not None:
-        allowed = rules.policy.permission(action, principal, request.resource, request.context)
+        allowed = rules.policy.find_allow(action, principal, request.resource, request.context)
         if allowed is not None:
             return Decision(allowed=True, reason=Reason.POLICY_ALLOWS, statement=allowed.label)
     return _decide_by_acl(request, rules)
@@ -224,8 +224,10 @@ def _decide_by_acl(request: Request, rules: BucketRules) -> Decision:
     if rules.ownership is not Ownership.ENFORCED:
         action, principal, object_rules = request.action, request.principal, request.found
         ignore_public = rules.block.ignore_public_acls
-        if granted(action, principal, rules.acl, on_bucket=True, without_public=ignore_public):
+        if find_grant(action, principal, rules.acl, on_bucket=True, without_public=ignore_public):
             return Decision(allowed=True, reason=Reason.BUCKET_ACL)
-        if object_rules and granted(action, principal, object_rules.acl, on_bucket=False, without_public=ignore_public):
+        if object_rules and find_grant(
+            action, principal, object_rules.acl, on_bucket=False, without_public=ignore_public
+        ):
             return Decision(allowed=True, reason=Reason.OBJECT_ACL)
     return Decision(allowed=False, reason=Reason.NOT_ALLOWED)

@@ -17,16 +17,16 @@ from functools import cache
 from dwd.base.errors import InvalidArgument
 from dwd.base.validation.fields import declare
 from dwd.base.work import Work, finish
-from dwd.objects.access.actions import Action, actions_like, is_of_other_service
+from dwd.objects.access.actions import Action, is_of_other_service, match_actions
 from dwd.objects.access.caller_names import add_role_ids
 from dwd.objects.access.conditions import Condition, read_condition
 from dwd.objects.access.error_lines import locate_error
-from dwd.objects.access.keys import goes_with
+from dwd.objects.access.keys import applies_to_actions
 from dwd.objects.access.patterns import SCANS_MAX
 from dwd.objects.access.policy import Policy, Statement
-from dwd.objects.access.policy_errors import FIELD, POLICY_BYTES_MAX, PolicyRule, malformed, reword_for_identity
+from dwd.objects.access.policy_errors import FIELD, POLICY_BYTES_MAX, PolicyRule, policy_error, reword_for_identity
 from dwd.objects.access.principals import EVERYONE, read_principals
-from dwd.objects.access.texts import list_variables, match_of
+from dwd.objects.access.texts import compile_matcher, list_variables
 
 _OF_SESSIONS = re.compile(r'["{]jwt:|"arn:aws[a-z-]*:iam::[^:"]*:role/', re.IGNORECASE)
 VERSIONS = ("2008-10-17", "2012-10-17")
@@ -87,17 +87,17 @@ def _read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
     _refuse_unknown(fields, _FIELDS)
     version = fields.get("Version", "2008-10-17")
     if version not in VERSIONS:
-        raise malformed(PolicyRule.VERSION, "The policy must contain a valid version string")
+        raise policy_error(PolicyRule.VERSION, "The policy must contain a valid version string")
     if "Statement" not in fields:
-        raise malformed(PolicyRule.GRAMMAR, "Missing required field Statement")
+        raise policy_error(PolicyRule.GRAMMAR, "Missing required field Statement")
     entries = fields["Statement"] if isinstance(fields["Statement"], list) else [fields["Statement"]]
     if not entries:
-        raise malformed(PolicyRule.GRAMMAR, "Could not parse the policy: Statement is empty!")
+        raise policy_error(PolicyRule.GRAMMAR, "Could not parse the policy: Statement is empty!")
     statements = []
     for number, entry in enumerate(entries, start=1):
         yield
         if not isinstance(entry, dict):
-            raise malformed(
+            raise policy_error(
                 PolicyRule.GRAMMAR, "Could not parse the policy: a statement is not an object", statement=number
             )
         try:
@@ -111,25 +111,25 @@ def _read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
 def require_size(length: int) -> None:
     """Raises InvalidArgument access.malformed_policy for an oversized document. It needs only the length."""
     if length > POLICY_BYTES_MAX:
-        raise malformed(
+        raise policy_error(
             PolicyRule.SIZE, "Policy exceeds the maximum allowed document size.", max_size_allowed=POLICY_BYTES_MAX
         )
 
 
 def _parse(data: bytes) -> dict[str, object]:
     if not data.startswith(b"{"):
-        raise malformed(PolicyRule.JSON, "Policies must be valid JSON and the first byte must be '{'")
+        raise policy_error(PolicyRule.JSON, "Policies must be valid JSON and the first byte must be '{'")
     try:
         document: dict[str, object] = json.loads(data.decode(), object_pairs_hook=_build_unique_dict)
         text = json.dumps(document, ensure_ascii=False)
         text.encode()  # half of a surrogate pair could never be shown again
     except json.JSONDecodeError as error:
         message = f"This policy contains invalid Json (line {error.lineno})"
-        raise malformed(PolicyRule.JSON, message, line=error.lineno) from None
+        raise policy_error(PolicyRule.JSON, message, line=error.lineno) from None
     except (ValueError, RecursionError):
-        raise malformed(PolicyRule.JSON, "This policy contains invalid Json") from None
+        raise policy_error(PolicyRule.JSON, "This policy contains invalid Json") from None
     if _count_scans(text) > SCANS_MAX:
-        raise malformed(PolicyRule.PATTERN, f"More than {SCANS_MAX} patterns in the policy have a ? between two *")
+        raise policy_error(PolicyRule.PATTERN, f"More than {SCANS_MAX} patterns in the policy have a ? between two *")
     return document
 
 
@@ -139,7 +139,7 @@ def _count_scans(document: str) -> int:
     return sum("?" in piece for text in unescaped.split('"') for piece in text.split("*")[1:-1])
 
 
-def names_sessions(data: bytes) -> bool:
+def mentions_sessions(data: bytes) -> bool:
     """Returns whether a valid policy names a role or an OIDC claim, which releases before 1.2 cannot read."""
     return _OF_SESSIONS.search(json.dumps(_parse(data))) is not None
 
@@ -148,7 +148,7 @@ def _build_unique_dict(pairs: list[tuple[str, object]]) -> dict[str, object]:
     fields = dict(pairs)
     if len(fields) != len(pairs):
         ((name, _),) = Counter(name for name, _ in pairs).most_common(1)
-        raise malformed(PolicyRule.JSON, f"This policy contains invalid Json: {name[:128]!a} is repeated")
+        raise policy_error(PolicyRule.JSON, f"This policy contains invalid Json: {name[:128]!a} is repeated")
     return fields
 
 
@@ -156,16 +156,16 @@ def _read_statement(given: dict[str, object], number: int, bucket: str | None, *
     _refuse_unknown(given, _STATEMENT_FIELDS)
     effect = given.get("Effect")
     if effect is None:
-        raise malformed(PolicyRule.GRAMMAR, "Missing required field Effect")
+        raise policy_error(PolicyRule.GRAMMAR, "Missing required field Effect")
     if effect not in ("Allow", "Deny"):
-        raise malformed(PolicyRule.GRAMMAR, f"Invalid effect: {str(effect)[:128]}")
+        raise policy_error(PolicyRule.GRAMMAR, f"Invalid effect: {str(effect)[:128]}")
     allows = effect == "Allow"
     if bucket is None and given.keys() & {"Principal", "NotPrincipal"}:
         hint = "remove Principal: the policy applies to whoever it is attached to"
-        raise malformed(PolicyRule.PRINCIPAL, "Policy document should not specify a principal", hint=hint)
+        raise policy_error(PolicyRule.PRINCIPAL, "Policy document should not specify a principal", hint=hint)
     principals, others = (EVERYONE, False) if bucket is None else _read_negatable(given, "Principal")
     if allows and others:
-        raise malformed(
+        raise policy_error(
             PolicyRule.PRINCIPAL,
             "Allow with NotPrincipal is not supported: it would grant access to everyone else",
             hint="use Principal with Allow, or NotPrincipal with Deny",
@@ -183,20 +183,20 @@ def _read_statement(given: dict[str, object], number: int, bucket: str | None, *
     conditions = () if is_idle else tuple(_read_conditions(given.get("Condition"), variables=variables, allows=allows))
     keys = _list_keys(resources, conditions, variables=variables)
     if bucket is not None and _LOCATION in keys:
-        raise malformed(PolicyRule.CONDITION, "Policy has an invalid condition key", key=_LOCATION)
+        raise policy_error(PolicyRule.CONDITION, "Policy has an invalid condition key", key=_LOCATION)
     patterns = add_role_ids(resources) if variables and allows == other_resources else resources
     if not other_actions and (bucket is not None or not allows):  # MinIO and AWS accept an ineffective Allow
         _refuse_ineffective(named, () if other_resources else resources, conditions)
     sid = given.get("Sid", "")
     if not isinstance(sid, str):
-        raise malformed(PolicyRule.GRAMMAR, "Invalid Sid in policy")
-    open_ended = cache(lambda: match_of((text for text in patterns if text.endswith("*")), variables=variables))
+        raise policy_error(PolicyRule.GRAMMAR, "Invalid Sid in policy")
+    open_ended = cache(lambda: compile_matcher((text for text in patterns if text.endswith("*")), variables=variables))
     return Statement(
         label=sid or f"statement {number}",
         allows=allows,
         principals=read_principals(principals, others=others),
         actions=frozenset(Action) - actions if other_actions else actions,
-        resources=match_of(patterns, variables=variables),
+        resources=compile_matcher(patterns, variables=variables),
         resource_patterns=resources,
         open_resources=lambda text, context: open_ended()(text, context),  # noqa: PLW0108  (compiled when first used)
         other_resources=other_resources,
@@ -212,10 +212,10 @@ def _read_action(text: str, bucket: str | None, *, denied: bool) -> frozenset[Ac
     Denying another service's actions raises, because the denial would not be enforced.
     """
     if bucket is not None or not is_of_other_service(text):
-        return actions_like(text, on_cluster=bucket is None)
+        return match_actions(text, on_cluster=bucket is None)
     if denied:
         hint = "remove it: dwd enforces a Deny only for S3 actions on buckets and objects"
-        raise malformed(PolicyRule.ACTION, "Policy has invalid action", hint=hint, action=text[:128])
+        raise policy_error(PolicyRule.ACTION, "Policy has invalid action", hint=hint, action=text[:128])
     return frozenset()
 
 
@@ -236,7 +236,7 @@ def _read_resource(text: str, bucket: str | None) -> str:
         and all(char in {expected, "?"} for char, expected in zip(start, f"{bucket}/", strict=False))
     )
     if name == text or not possible:
-        raise malformed(PolicyRule.RESOURCE, "Policy has invalid resource", resource=text[:128])
+        raise policy_error(PolicyRule.RESOURCE, "Policy has invalid resource", resource=text[:128])
     return name
 
 
@@ -244,10 +244,10 @@ def _read_conditions(given: object, *, variables: bool, allows: bool) -> Iterato
     if given is None:
         return
     if not isinstance(given, dict):
-        raise malformed(PolicyRule.CONDITION, "Invalid Condition in policy")
+        raise policy_error(PolicyRule.CONDITION, "Invalid Condition in policy")
     for name, keys in given.items():
         if not isinstance(keys, dict) or not keys:
-            raise malformed(PolicyRule.CONDITION, f"Invalid Condition in policy : {name[:128]}")
+            raise policy_error(PolicyRule.CONDITION, f"Invalid Condition in policy : {name[:128]}")
         for key, values in keys.items():
             yield read_condition(
                 name, key, _read_strings(values, "condition value"), variables=variables, allows=allows
@@ -265,15 +265,15 @@ def _refuse_ineffective(
     objects = not resources or any("/" in text or "*" in text for text in resources)
     for name, actions in named.items():
         if not any(objects if action.on_objects else buckets for action in actions):
-            raise malformed(
+            raise policy_error(
                 PolicyRule.RESOURCE,
                 "Action does not apply to any resource(s) in statement",
                 hint="use arn:aws:s3:::BUCKET/* for objects and arn:aws:s3:::BUCKET for the bucket",
                 action=name[:128],
             )
         for condition in conditions:
-            if not goes_with(condition.key, actions):
-                raise malformed(
+            if not applies_to_actions(condition.key, actions):
+                raise policy_error(
                     PolicyRule.CONDITION,
                     "Conditions do not apply to combination of actions and resources in statement",
                     key=condition.key[:128],
@@ -284,11 +284,11 @@ def _read_negatable(given: dict[str, object], name: str) -> tuple[object, bool]:
     """Returns the value of `name` or `Not<name>`, and whether it is negated. Exactly one must be present."""
     negated = f"Not{name}"
     if name in given and negated in given:
-        raise malformed(PolicyRule.GRAMMAR, f"Statement has both {name} and {negated}")
+        raise policy_error(PolicyRule.GRAMMAR, f"Statement has both {name} and {negated}")
     if negated in given:
         return given[negated], True
     if name not in given:
-        raise malformed(PolicyRule.GRAMMAR, f"Missing required field {name}")
+        raise policy_error(PolicyRule.GRAMMAR, f"Missing required field {name}")
     return given[name], False
 
 
@@ -298,7 +298,7 @@ def _read_strings(given: object, what: str) -> tuple[str, ...]:
     converted = tuple(_to_string(value) for value in values)
     texts = tuple(value for value in converted if value is not None)
     if not texts or len(texts) != len(converted):
-        raise malformed(PolicyRule.GRAMMAR, f"Policy has invalid {what}")
+        raise policy_error(PolicyRule.GRAMMAR, f"Policy has invalid {what}")
     return texts
 
 
@@ -317,4 +317,4 @@ def _to_string(value: object) -> str | None:
 def _refuse_unknown(given: dict[str, object], known: tuple[str, ...]) -> None:
     for name in given:
         if name not in known:
-            raise malformed(PolicyRule.GRAMMAR, f"Unknown field {name[:128]}")
+            raise policy_error(PolicyRule.GRAMMAR, f"Unknown field {name[:128]}")

@@ -150,7 +150,7 @@ def is_known_key(key: str) -> bool:
     return service == "s3" and known
 
 
-def goes_with(key: str, actions: frozenset[Action]) -> bool:
+def applies_to_actions(key: str, actions: frozenset[Action]) -> bool:
     """Returns whether a known condition key applies to any of the actions."""
     service, _, name = key.partition(":")
     if service in {"aws", "jwt"} or name in _EVERY_REQUEST:

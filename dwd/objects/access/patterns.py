@@ -33,7 +33,7 @@ Part = str | Wildcard
 _WILDCARDS: dict[str, Part] = {wildcard.value: wildcard for wildcard in Wildcard}
 
 
-def parts_of(text: str) -> list[Part]:
+def split_pattern(text: str) -> list[Part]:
     """Splits `text` into literals and wildcards."""
     return [_WILDCARDS.get(part, part) for part in _CUTS.split(text) if part]
 
@@ -61,12 +61,12 @@ class Pattern:
         return self._first.text if self._last is not None and not self._last.length and not self._inner else None
 
     def matches(self, text: str) -> bool:
-        if len(text) < self._length or not self._first.stands_at(text, 0):
+        if len(text) < self._length or not self._first.matches_at(text, 0):
             return False
         if self._last is None:
             return len(text) == self._length
         end = len(text) - self._last.length
-        if not self._last.stands_at(text, end):
+        if not self._last.matches_at(text, end):
             return False
         offset = self._first.length
         for piece in self._inner:
@@ -85,7 +85,7 @@ class _Piece:
     texts: tuple[tuple[int, str], ...]
     text: str | None
 
-    def stands_at(self, text: str, at: int) -> bool:
+    def matches_at(self, text: str, at: int) -> bool:
         if self.text is not None:
             return text.startswith(self.text, at)
         return all(text.startswith(part, at + offset) for offset, part in self.texts)

@@ -37,7 +37,7 @@ class Statement:
 
     def covers(self, principal: Principal, resource: str, context: Context) -> bool:
         """Returns whether the principal, resource and conditions match. The caller has already matched the action."""
-        if not self.principals.include(principal) or self.resources(resource, context) is self.other_resources:
+        if not self.principals.matches(principal) or self.resources(resource, context) is self.other_resources:
             return False
         for condition in self.conditions:  # noqa: SIM110  (a generator each would take as long as all the rest)
             if not condition.holds(context):
@@ -61,11 +61,11 @@ class Policy:
     def is_extended(self) -> bool:
         return any(statement.is_extended for statement in self.statements)
 
-    def denial(self, action: Action, principal: Principal, resource: str, context: Context) -> Statement | None:
+    def find_deny(self, action: Action, principal: Principal, resource: str, context: Context) -> Statement | None:
         """Returns the first statement that denies the request."""
         return _find_first_match(self._select_statements(action)[0], principal, resource, context)
 
-    def permission(self, action: Action, principal: Principal, resource: str, context: Context) -> Statement | None:
+    def find_allow(self, action: Action, principal: Principal, resource: str, context: Context) -> Statement | None:
         """Returns the first statement that allows the request, ignoring any that deny it."""
         return _find_first_match(self._select_statements(action)[1], principal, resource, context)
 

@@ -9,7 +9,7 @@ from enum import Enum
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import KIB
-from dwd.base.validation.fields import Refusal, refused
+from dwd.base.validation.fields import Refusal, field_error
 
 FIELD = "bucket.policy"
 POLICY_BYTES_MAX = 20 * KIB
@@ -32,13 +32,13 @@ class PolicyRule(Enum):
     VARIABLE = "variables that are condition keys, such as ${aws:username}"
 
 
-def malformed(rule: PolicyRule, message: str, *, hint: str = "", **facts: str | int) -> InvalidArgument:
+def policy_error(rule: PolicyRule, message: str, *, hint: str = "", **facts: str | int) -> InvalidArgument:
     refusal = Refusal(code="access.malformed_policy", message=message, hint=hint, facts=facts)
-    return refused(FIELD, rule.name.lower(), rule.value, refusal)
+    return field_error(FIELD, rule.name.lower(), rule.value, refusal)
 
 
 def reword_for_identity(error: InvalidArgument) -> None:
-    """Rewords an error from `malformed` for an identity policy, which has no bucket or principal."""
+    """Rewords an error from `policy_error` for an identity policy, which has no bucket or principal."""
 
     def reword(text: object) -> str:
         return str(text).replace(FIELD, "a policy").replace("Principal, Action", "Action")

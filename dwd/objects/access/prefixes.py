@@ -15,7 +15,7 @@ _OF_OBJECT = "s3:existingobjecttag/"
 
 def allows_all(request: Request, rules: BucketRules, *, exact: bool) -> bool:
     """Returns whether the request is allowed whatever tags the objects have. Its key is a prefix unless `exact`."""
-    if (with_email := request.trust_email()) and not allows_all(with_email, rules, exact=exact):
+    if (with_email := request.with_unverified_email()) and not allows_all(with_email, rules, exact=exact):
         return False
     rights, empty = request.rights, Policy(())
     policies = [rules.policy or empty, *((rights.attached, *rights.limits) if rights else ())]
@@ -34,7 +34,7 @@ def _reduce_policy(policy: Policy, request: Request, *, exact: bool) -> Policy |
     """Keeps the statements that can allow the request on every key. Returns None if a Deny may match any key."""
     certain = []
     for statement in policy.statements:
-        if request.action not in statement.actions or not statement.principals.include(request.principal):
+        if request.action not in statement.actions or not statement.principals.matches(request.principal):
             continue
         non_tag_conditions = [
             condition for condition in statement.conditions if not condition.key.startswith(_OF_OBJECT)

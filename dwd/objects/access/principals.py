@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 
 from dwd.base.frozen import frozen
-from dwd.objects.access.policy_errors import PolicyRule, malformed
+from dwd.objects.access.policy_errors import PolicyRule, policy_error
 
 EVERYONE = "*"
 ROLE = "role/"
@@ -48,7 +48,7 @@ class Named:
     services: frozenset[str] = frozenset()
     others: bool = False
 
-    def include(self, principal: Principal) -> bool:
+    def matches(self, principal: Principal) -> bool:
         named = self.everyone or principal.user in self.users or principal.service in self.services
         return named != self.others
 
@@ -57,7 +57,7 @@ def user_arn(name: str) -> str:
     return f"arn:aws:iam:::{name}" if name.startswith(ROLE) else f"arn:aws:iam:::user/{name}"
 
 
-def role_named(arn: str) -> str:
+def parse_role_name(arn: str) -> str:
     """Returns the role's name, or an empty string if `arn` is not a role ARN."""
     return match[1] if (match := _ROLE.fullmatch(arn)) else ""
 
@@ -96,7 +96,7 @@ def read_principals(given: object, *, others: bool) -> Named:
 
 
 def _parse_user(name: str) -> str:
-    if role := role_named(name):
+    if role := parse_role_name(name):
         return ROLE + role
     match = _USER.fullmatch(name)
     if match is None:
@@ -105,7 +105,7 @@ def _parse_user(name: str) -> str:
 
 
 def _build_principal_error(given: object) -> Exception:
-    return malformed(
+    return policy_error(
         PolicyRule.PRINCIPAL,
         "Invalid principal in policy",
         hint='use "*", a user as arn:aws:iam:::user/NAME, a role as arn:aws:iam:::role/NAME, or a service',

@@ -47,7 +47,7 @@ def bucket_rules(bucket: str, owner: str, documents: Mapping[str, bytes]) -> Wor
         policy=policy,
         policy_is_public=policy is not None and is_public_policy(policy),
         acl=_decode_grants(_read(documents[ACL])) if ACL in documents else canned_acl(Canned.PRIVATE, owner, owner),
-        block=stored_block(documents) or NOTHING_BLOCKED,
+        block=read_public_access_block(documents) or NOTHING_BLOCKED,
     )
 
 
@@ -57,7 +57,7 @@ def stored_ownership(documents: Mapping[str, bytes]) -> Ownership | None:
     return None if text == REMOVED else Ownership(text.decode())
 
 
-def stored_block(documents: Mapping[str, bytes]) -> PublicAccessBlock | None:
+def read_public_access_block(documents: Mapping[str, bytes]) -> PublicAccessBlock | None:
     """Returns the public access block, or None if it was removed, in which case nothing is blocked."""
     text = documents.get(BLOCK)
     if text is None:
@@ -69,7 +69,7 @@ def stored_block(documents: Mapping[str, bytes]) -> PublicAccessBlock | None:
     )
 
 
-def encode_block(block: PublicAccessBlock) -> bytes:
+def encode_access_block(block: PublicAccessBlock) -> bytes:
     return " ".join(["blocks", *(name for name in BLOCK_NAMES.values() if getattr(block, name))]).encode()
 
 

@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterable
 from dwd.base.frozen import frozen
 from dwd.objects.access.context import Context
 from dwd.objects.access.keys import is_known_key
-from dwd.objects.access.patterns import Part, Pattern, parts_of
-from dwd.objects.access.policy_errors import PolicyRule, malformed
+from dwd.objects.access.patterns import Part, Pattern, split_pattern
+from dwd.objects.access.policy_errors import PolicyRule, policy_error
 
 _VARIABLE = re.compile(r"\$\{([^{}]*)\}")
 _WITH_DEFAULT = re.compile(r"([^,]*),\s*'([^']*)'\s*")
@@ -32,7 +32,7 @@ Match = Callable[[str, Context], bool]
 """Returns whether a request's value matches any of the policy's values."""
 
 
-def match_of(texts: Iterable[str], *, variables: bool, wildcards: bool = True, folded: bool = False) -> Match:
+def compile_matcher(texts: Iterable[str], *, variables: bool, wildcards: bool = True, folded: bool = False) -> Match:
     """Returns a matcher for any of the texts. Raises InvalidArgument access.malformed_policy.
 
     `variables` depends on the policy's version. With `folded`, matching ignores case, and the caller must casefold the
@@ -109,12 +109,12 @@ def _parse(text: str, *, variables: bool, wildcards: bool, folded: bool) -> Iter
 
 def _parse_constant(text: str, *, wildcards: bool, folded: bool) -> Iterable[Part]:
     text = text.casefold() if folded else text
-    return parts_of(text) if wildcards else (text,)
+    return split_pattern(text) if wildcards else (text,)
 
 
 def _parse_variable(content: str, *, folded: bool) -> Variable:
     default = _WITH_DEFAULT.fullmatch(content)
     key = (default[1] if default else content).strip().lower()
     if not is_known_key(key):
-        raise malformed(PolicyRule.VARIABLE, "Policy has an invalid variable", variable=content[:128])
+        raise policy_error(PolicyRule.VARIABLE, "Policy has an invalid variable", variable=content[:128])
     return Variable(key, default[2] if default else None, folded)

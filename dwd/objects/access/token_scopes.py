@@ -56,6 +56,6 @@ def covers(scope: TokenScope, need: Need, bucket: str, start: str) -> bool:
     return scope.bucket == bucket and start.startswith(scope.prefix) and _SCOPE_DENIES.get(scope.access) is not need
 
 
-def reaches(scopes: tuple[TokenScope, ...], bucket: str) -> bool:
+def covers_bucket(scopes: tuple[TokenScope, ...], bucket: str) -> bool:
     """Returns whether the scopes cover any part of the bucket."""
     return not scopes or any(scope.bucket == bucket for scope in scopes)

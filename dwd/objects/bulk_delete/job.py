@@ -22,7 +22,7 @@ from dwd.objects.bulk_delete.core.progress import Progress
 from dwd.objects.bulk_delete.core.spec import DELETE, EMPTY, read_spec
 from dwd.objects.bulk_delete.listing import Listing, SizeEstimate
 from dwd.objects.bulk_delete.walk import LOOK_SECONDS, Walk
-from dwd.objects.consistency import elsewhere
+from dwd.objects.consistency import wrong_region_error
 
 REGIONS_SECONDS = 30.0
 """How long a job waits for the earlier writes of other regions."""
@@ -49,7 +49,7 @@ class EmptyingKind:
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
         listing = self._make_listing(arguments)
         bucket = await listing.bucket()
-        require_possible(self._meta.view, bucket)
+        require_bulk_deletable(self._meta.view, bucket)
         estimate = await self._estimate(listing, bucket)
         amount = f"{'' if estimate.whole else 'more than '}{estimate.count:,} {_choose_unit(listing, bucket)}"
         return JobPlan(
@@ -82,8 +82,8 @@ class EmptyingKind:
         bucket = await listing.bucket()
         pending = await self._senders(bucket.name, 0)  # asked first, so that a write cannot escape both counts
         late = f"; writes from {first_few(pending)} may still arrive, so check again later" if pending else ""
-        remaining = await listing.glance(bucket)
-        verb = "deleted" if listing.marking(bucket) is Versioning.OFF else "put delete markers on"
+        remaining = await listing.estimate_size(bucket)
+        verb = "deleted" if listing.delete_marker_mode(bucket) is Versioning.OFF else "put delete markers on"
         were = "was" if remaining.count == 1 else "were"
         newer = (
             f"; {'' if remaining.whole else 'over '}{remaining.count:,} {were} written during the job and {were} kept"
@@ -93,7 +93,7 @@ class EmptyingKind:
         done, total = (row.done, row.total) if row else (0, 0)
         # What a runner deleted just before it died was never reported.
         amount = f"{done:,}" if done >= total else f"about {total:,}"
-        job.conclude(f"{verb} {amount} {job.plan.unit} in {listing.spec.place}{newer}{late}")
+        job.conclude(f"{verb} {amount} {job.plan.unit} in {listing.spec.description}{newer}{late}")
 
     async def cancelled(self, job: RunningJob) -> None:
         """Does nothing, because deletions are not undone."""
@@ -108,7 +108,7 @@ class EmptyingKind:
         return Listing(meta=self._meta, clock=self._clock, spec=read_spec(self.name, arguments))
 
     async def _estimate(self, listing: Listing, bucket: BucketRow) -> SizeEstimate:
-        sample = await listing.glance(bucket)
+        sample = await listing.estimate_size(bucket)
         if sample.whole or listing.spec.prefix:
             return sample
         usages = [row async for row in usage(self._meta, [bucket.name], deadline=listing.soon())]
@@ -116,14 +116,14 @@ class EmptyingKind:
         return SizeEstimate(count=count, size=size, locked=sample.locked, whole=True)
 
 
-def require_possible(view: ControlView, bucket: BucketRow) -> None:
+def require_bulk_deletable(view: ControlView, bucket: BucketRow) -> None:
     """Raises if this region cannot delete the bucket's objects in batches."""
     federation = view.federation()
     if federation is None:
         return
     if not (settings := view.replication(bucket.name)).holds_all(federation.own):
-        raise elsewhere(federation, settings, bucket.name)
-    if view.pact(bucket.name):
+        raise wrong_region_error(federation, settings, bucket.name)
+    if view.strong_config(bucket.name):
         raise SafetyRefused(
             "emptying.strong_bucket",
             f"bucket {bucket.name} uses `strong` consistency, which does not support bulk deletion",
@@ -137,11 +137,11 @@ def _choose_unit(listing: Listing, bucket: BucketRow) -> str:
 
 def _describe_plan(listing: Listing, bucket: BucketRow) -> Iterator[str]:
     spec = listing.spec
-    if listing.marking(bucket) is Versioning.OFF:
+    if listing.delete_marker_mode(bucket) is Versioning.OFF:
         versions = "" if bucket.versioning is Versioning.OFF else ", including all versions and delete markers"
-        yield f"permanently delete every object in {spec.place}{versions}"
+        yield f"permanently delete every object in {spec.description}{versions}"
     else:
-        yield f"put a delete marker on every object in {spec.place}; earlier versions are kept"
+        yield f"put a delete marker on every object in {spec.description}; earlier versions are kept"
         if bucket.versioning is Versioning.SUSPENDED:
             yield 'versioning is suspended, so "null" versions are permanently deleted'
     if spec.all_versions:

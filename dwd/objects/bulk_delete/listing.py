@@ -13,7 +13,7 @@ from dwd.meta.core.shard.queries import ListObjects, ListUploads, ListVersions, 
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects.bulk_delete.core.spec import DeleteSpec
 from dwd.objects.class_retention import retention_classes, with_class_lock
-from dwd.objects.context import converted
+from dwd.objects.context import collect_yielding
 
 CALL_SECONDS = 20.0
 PAGE = 1_000
@@ -58,7 +58,7 @@ class Listing:
             )
         return row
 
-    async def same_bucket(self, created: int) -> BucketRow:
+    async def require_same_bucket(self, created: int) -> BucketRow:
         """Returns the bucket. Raises Conflict emptying.another_bucket if its creation time is no longer `created`."""
         row = await self.bucket()
         await self.meta.refresh_view(deadline=self.soon())  # so that its classes and holds are no older than the row
@@ -70,13 +70,13 @@ class Listing:
             )
         return row
 
-    def marking(self, bucket: BucketRow) -> Versioning:
+    def delete_marker_mode(self, bucket: BucketRow) -> Versioning:
         """Returns the versioning mode for writing delete markers, or OFF for permanent deletion."""
         return Versioning.OFF if self.spec.all_versions else bucket.versioning
 
     async def page(self, bucket: BucketRow, key: str, version: int) -> Page:
         name, prefix = self.spec.bucket, self.spec.prefix
-        if self.marking(bucket) is not Versioning.OFF:
+        if self.delete_marker_mode(bucket) is not Versioning.OFF:
             current = ListObjects(bucket=name, prefix=prefix, after=key, limit=PAGE)
             objects = await self.meta.list_objects(current, deadline=self.soon())
             return Page(rows=objects.objects, more=objects.truncated, key=objects.next_after)
@@ -84,8 +84,8 @@ class Listing:
         listed = await self.meta.list_versions(query, deadline=self.soon())
         retention = retention_classes(self.meta.view, bucket)
         rows = (
-            await converted(with_class_lock(retention, row) for row in listed.versions)
-            if retention.keeps
+            await collect_yielding(with_class_lock(retention, row) for row in listed.versions)
+            if retention.has_retention_or_hold
             else listed.versions
         )
         return Page(rows=rows, more=listed.truncated, key=listed.next_key, version=listed.next_version)
@@ -96,7 +96,7 @@ class Listing:
         )
         return await self.meta.list_uploads(query, deadline=self.soon())
 
-    async def glance(self, bucket: BucketRow) -> SizeEstimate:
+    async def estimate_size(self, bucket: BucketRow) -> SizeEstimate:
         """Estimates the size of the deletion from at most GLANCE_PAGES pages."""
         page, now_ms = Page(rows=(), more=True, key=""), self.clock.unix_ms()
         count = size = locked = 0

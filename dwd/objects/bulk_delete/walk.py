@@ -26,7 +26,7 @@ from dwd.meta.view import ControlView
 from dwd.objects.bulk_delete.core.progress import Phase, Progress
 from dwd.objects.bulk_delete.listing import Listing
 from dwd.objects.class_retention import retention_classes
-from dwd.objects.context import upgrade_under_way
+from dwd.objects.context import upgrade_pending_error
 from dwd.objects.read_through import open_seeding
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.pacing import Pacer
@@ -89,7 +89,7 @@ class Walk:
         if wait_for_writes is not None:
             await wait_for_writes(progress.until)
         while True:
-            began, bucket = self._clock.monotonic(), await self._listing.same_bucket(self._created)
+            began, bucket = self._clock.monotonic(), await self._listing.require_same_bucket(self._created)
             if progress.phase is Phase.COUNT:
                 progress = await self._count(bucket, progress)
             elif progress.phase is Phase.UPLOADS:
@@ -153,9 +153,9 @@ class Walk:
 
     async def _delete(self, bucket: BucketRow, progress: Progress, due: Sequence[ObjectRow]) -> int:
         """Deletes the versions in batches per shard, and returns how many were deleted."""
-        marking, deleted_count = self._listing.marking(bucket), 0
+        marking, deleted_count = self._listing.delete_marker_mode(bucket), 0
         if (
-            marking is Versioning.OFF and retention_classes(self._meta.view, bucket).keeps
+            marking is Versioning.OFF and retention_classes(self._meta.view, bucket).has_retention_or_hold
         ):  # shards know nothing of classes
             due = [row for row in due if not row.lock.protects(self._clock.unix_ms())]
         for group, rows in groupby(due, lambda row: self._meta.view.group_of(row.bucket, row.key)):
@@ -175,7 +175,7 @@ class Walk:
                     deleted_count += (await self._job.shard(group, command)).count
                 except Conflict as error:
                     if error.code == "meta.version_needed":
-                        raise upgrade_under_way() from error
+                        raise upgrade_pending_error() from error
                     if error.code == "meta.bucket_stale":
                         raise Unavailable(error.code, error.message) from error
                     raise

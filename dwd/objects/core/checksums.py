@@ -46,7 +46,7 @@ def checksum_text(checksum: Checksum | None) -> str:
     return f"SHA256:{text}-1" if checksum.kind in NEWER_KINDS else text
 
 
-def unwrapped(text: str) -> str:
+def unwrap_checksum(text: str) -> str:
     """Returns a stored checksum as "KIND:base64", which is how users see it."""
     inner = text.partition(":")[2]
     return inner.removesuffix("-1") if ":" in inner else text
@@ -56,24 +56,24 @@ def parse_checksum(text: str) -> Checksum | None:
     """Decodes the output of `checksum_text`."""
     if not text:
         return None
-    kind, _, value = unwrapped(text).partition(":")
+    kind, _, value = unwrap_checksum(text).partition(":")
     return Checksum(kind=ChecksumKind(kind), value=value, composite="-" in value)
 
 
-def wanted_text(kind: ChecksumKind | None, *, composite: bool) -> str:
+def encode_checksum_spec(kind: ChecksumKind | None, *, composite: bool) -> str:
     """Encodes an upload's requested checksum, such as "CRC32:composite" or "CRC32:full". None becomes ""."""
     return "" if kind is None else f"{kind.value}:{'composite' if composite else 'full'}"
 
 
-def parse_wanted(text: str) -> tuple[ChecksumKind | None, bool]:
-    """Decodes the output of `wanted_text` into the algorithm and whether it is composite."""
+def parse_checksum_spec(text: str) -> tuple[ChecksumKind | None, bool]:
+    """Decodes the output of `encode_checksum_spec` into the algorithm and whether it is composite."""
     if not text:
         return None, True
     kind, _, form = text.partition(":")
     return ChecksumKind(kind), form == "composite"
 
 
-def composite(kind: ChecksumKind, parts: Sequence[str]) -> Checksum:
+def composite_checksum(kind: ChecksumKind, parts: Sequence[str]) -> Checksum:
     """Computes a composite checksum from the parts' base64 checksums."""
     hasher = new_hasher(kind)
     hasher.update(b"".join(_decode_base64(part) for part in parts))
@@ -81,7 +81,7 @@ def composite(kind: ChecksumKind, parts: Sequence[str]) -> Checksum:
     return Checksum(kind=kind, value=f"{base64.b64encode(digest).decode()}-{len(parts)}", composite=True)
 
 
-def full_object(kind: ChecksumKind, parts: Sequence[tuple[str, int]]) -> Work[Checksum]:
+def full_object_checksum(kind: ChecksumKind, parts: Sequence[tuple[str, int]]) -> Work[Checksum]:
     """Computes a full-object checksum from each part's base64 checksum and size.
 
     Raises InvalidArgument for kinds that cannot be combined (SHA).
@@ -100,7 +100,7 @@ def full_object(kind: ChecksumKind, parts: Sequence[tuple[str, int]]) -> Work[Ch
     return Checksum(kind=kind, value=base64.b64encode(total.to_bytes(width // 8)).decode())
 
 
-def is_digest(etag: str) -> bool:
+def is_md5_etag(etag: str) -> bool:
     """Returns whether the ETag looks like a hexadecimal MD5."""
     return len(etag) == _DIGEST_CHARACTERS and not set(etag) - set("0123456789abcdef")
 
@@ -110,7 +110,7 @@ def composite_etag(parts: Sequence[str]) -> str:
 
     The result is empty if any part's ETag is not an MD5.
     """
-    if not all(map(is_digest, parts)):
+    if not all(map(is_md5_etag, parts)):
         return ""
     digests = b"".join(map(bytes.fromhex, parts))
     return f"{hashlib.md5(digests, usedforsecurity=False).hexdigest()}-{len(parts)}"

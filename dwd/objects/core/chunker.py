@@ -19,7 +19,7 @@ class Chunker:
         self._missing = block_bytes
 
     @property
-    def held(self) -> int:
+    def buffered_bytes(self) -> int:
         """Returns how many bytes are buffered."""
         return self._held
 

@@ -45,7 +45,7 @@ class ContentRules:
     schema: str = ""
     """The JSON schema that each object's content must satisfy."""
 
-    def changed(self) -> dict[str, Any]:
+    def non_defaults(self) -> dict[str, Any]:
         """Returns the non-default rules by attribute name."""
         return {attribute: value for attribute in _ATTRIBUTES.values() if (value := getattr(self, attribute))}
 
@@ -73,7 +73,7 @@ def decode_rules(document: bytes) -> ContentRules:
     raise VersionRefused("objects.rules_form", "the bucket has validation rules that this version does not support")
 
 
-def without(rules: ContentRules, names: Iterable[str]) -> ContentRules:
+def reset_rules(rules: ContentRules, names: Iterable[str]) -> ContentRules:
     """Returns the rules with `names` reset to their defaults. Raises InvalidArgument objects.no_such_rule."""
     defaults: dict[str, Any] = {}
     for name in names:

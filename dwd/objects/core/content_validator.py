@@ -11,13 +11,13 @@ import zlib
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.units import MIB, format_bytes
-from dwd.base.validation.fields import Refusal, refused
+from dwd.base.validation.fields import Refusal, field_error
 from dwd.base.validation.json_read import read_json
 from dwd.base.validation.json_schema.schema import Schema, read_schema
-from dwd.base.validation.media_types import essence, is_allowed
+from dwd.base.validation.media_types import is_allowed, normalize_media_type
 from dwd.base.validation.paths import PLAIN_PATH
 from dwd.base.validation.patterns import Pattern
-from dwd.base.validation.sniffing import HEAD_BYTES, PACKED, goes_with, sniffed
+from dwd.base.validation.sniffing import HEAD_BYTES, PACKED, is_compatible_type, sniff_content_type
 from dwd.base.work import Work
 from dwd.objects.core.content_rules import KEY, MAX_SIZE, PLAIN_KEYS, SCHEMA, TYPES, ContentRules
 from dwd.objects.encryption import Encryption, EncryptionMode
@@ -39,7 +39,7 @@ class ContentValidator:
     schema: Schema | None = None
 
     @property
-    def looks_inside(self) -> bool:
+    def inspects_content(self) -> bool:
         """Returns whether the rules check the content, and not only its size."""
         return bool(self.rules.types) or self.schema is not None
 
@@ -50,44 +50,44 @@ class ContentValidator:
             return self.rules.bytes_max
         return min(self.rules.bytes_max or DOCUMENT_BYTES_MAX, DOCUMENT_BYTES_MAX)
 
-    def admit(self, key: str, headers: ObjectHeaders) -> None:
+    def check_key_and_headers(self, key: str, headers: ObjectHeaders) -> None:
         """Checks the key and headers. Raises InvalidArgument objects.rule_broken, as all these checks do."""
         if self.key is not None and not self.key.matches(key):
             raise _build_violation("object.key", KEY, f"keys that match {self.rules.key}")
         if self.rules.plain_keys and not PLAIN_PATH.holds(key):
             raise _build_violation("object.key", PLAIN_KEYS, PLAIN_PATH.allowed)
-        if not self.looks_inside:
+        if not self.inspects_content:
             return
         if _get_encoding(headers) not in ENCODINGS:
             raise _build_violation(
                 "object.content-encoding", TYPES if self.rules.types else SCHEMA, "no encoding other than gzip"
             )
-        if self.rules.types and not is_allowed(essence(headers.content_type), self.rules.types):
+        if self.rules.types and not is_allowed(normalize_media_type(headers.content_type), self.rules.types):
             raise self._build_type_error("object.content-type")
 
-    def admit_upload(self, key: str, headers: ObjectHeaders, encryption: Encryption | None) -> None:
+    def check_upload(self, key: str, headers: ObjectHeaders, encryption: Encryption | None) -> None:
         """Checks a new multipart upload. Its parts are inspected on completion, without the customer's key."""
-        self.admit(key, headers)
-        if self.looks_inside and encryption is not None and encryption.mode is EncryptionMode.CUSTOMER_KEY:
+        self.check_key_and_headers(key, headers)
+        if self.inspects_content and encryption is not None and encryption.mode is EncryptionMode.CUSTOMER_KEY:
             allowed = "SSE-C objects only as single-part uploads, because encrypted parts cannot be inspected"
             raise _build_violation("object.encryption", TYPES if self.rules.types else SCHEMA, allowed)
 
-    def admit_size(self, size: int) -> None:
+    def check_size(self, size: int) -> None:
         """Raises InvalidArgument objects.rule_size if the object is too large."""
         if self.bytes_max and size > self.bytes_max:
             rule = MAX_SIZE if self.bytes_max == self.rules.bytes_max else SCHEMA
             allowed = f"at most {format_bytes(self.bytes_max)}"
             refusal = Refusal(code="objects.rule_size", message=_format_message(rule, allowed))
-            raise refused("object.size", rule, allowed, refusal, size=size, max_size_allowed=self.bytes_max)
+            raise field_error("object.size", rule, allowed, refusal, size=size, max_size_allowed=self.bytes_max)
 
-    def admit_head(self, headers: ObjectHeaders, head: bytes) -> None:
+    def check_leading_bytes(self, headers: ObjectHeaders, head: bytes) -> None:
         """Checks the first HEAD_BYTES of the object, or all of a shorter one."""
         if not self.rules.types:
             return
-        detected_type = sniffed(_decompress(headers, head, HEAD_BYTES, TYPES))
+        detected_type = sniff_content_type(_decompress(headers, head, HEAD_BYTES, TYPES))
         # Clients declare `a.csv.gz` with its inner type. That passes if the compressed type is allowed too.
         packed = detected_type in PACKED and is_allowed(detected_type, self.rules.types)
-        if not packed and not goes_with(essence(headers.content_type), detected_type):
+        if not packed and not is_compatible_type(normalize_media_type(headers.content_type), detected_type):
             raise self._build_type_error("object.content")
 
     def admit_document(self, headers: ObjectHeaders, data: Buffer) -> Work[None]:
@@ -133,7 +133,7 @@ def _decompress(headers: ObjectHeaders, data: bytes, at_most: int, rule: str) ->
 
 
 def _build_violation(field: str, rule: str, allowed: str, **facts: str) -> InvalidArgument:
-    return refused(
+    return field_error(
         field, rule, allowed, Refusal(code="objects.rule_broken", message=_format_message(rule, allowed)), **facts
     )
 

@@ -70,18 +70,18 @@ def initiator_of(encoded: bytes) -> str:
     return str(split_headers(encoded).more.get("initiator", "")) if encoded[:1] == FORMAT_WITH_MORE else ""
 
 
-def decode_more(encoded: bytes) -> ObjectHeaders:
+def decode_if_extended(encoded: bytes) -> ObjectHeaders:
     """Decodes the headers only if they have extended fields such as tags. Most objects have none, and get DEFAULT."""
     return decode_headers(encoded) if encoded[:1] == FORMAT_WITH_MORE else DEFAULT
 
 
 def origin_of(encoded: bytes, stamp: int) -> Origin | None:
     """Returns an imported version's origin, or None unless it matches `stamp`. Copies may share the headers."""
-    origin = decode_more(encoded).origin if b'"origin":[' in encoded else None
+    origin = decode_if_extended(encoded).origin if b'"origin":[' in encoded else None
     return origin if origin is not None and origin.stamp == stamp else None
 
 
-def needs_version(headers: ObjectHeaders, initiator: str = "") -> bool:
+def needs_extended_format(headers: ObjectHeaders, initiator: str = "") -> bool:
     """Returns whether the headers need format 2, which older daemons cannot read."""
     return bool(initiator or (headers is not DEFAULT and _collect_extended_fields(headers, initiator)))
 

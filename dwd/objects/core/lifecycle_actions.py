@@ -92,10 +92,10 @@ def due_action(
         for action in all_actions(rules, version, keeps_versions=keeps_versions, calendar=calendar)
         if action.at_ms <= now_ms
     ]
-    return first(due)
+    return pick_winning_action(due)
 
 
-def first(due: Iterable[Due]) -> Due | None:
+def pick_winning_action(due: Iterable[Due]) -> Due | None:
     """Returns the action that wins if all are due."""
     return min(due, key=lambda action: (action.kind, -_rank_class(action.storage_class), action.at_ms), default=None)
 
@@ -109,7 +109,7 @@ def all_actions(
             continue
         if version.marker:
             yield from _expire_marker(rule, version, calendar)
-        elif rule.filter.takes(version.key, version.size, version.tags):
+        elif rule.filter.matches(version.key, version.size, version.tags):
             small = _list_classes_excluded_by_size(rules.small_objects, rule, version)
             if version.noncurrent_ms is None:
                 yield from _expire_latest(rule, version, calendar, keeps_versions=keeps_versions)
@@ -129,12 +129,12 @@ def expiry(rules: Rules, version: VersionFacts) -> Due | None:
     return min(expirations, key=lambda action: action.at_ms, default=None)
 
 
-def aborts(rules: Rules, key: str, begun_ms: int, calendar: Calendar = REAL_DAYS) -> Due | None:
+def upload_abort_due(rules: Rules, key: str, begun_ms: int, calendar: Calendar = REAL_DAYS) -> Due | None:
     """Returns when an incomplete upload is aborted."""
     actions = [
         Due(kind=Kind.DELETE, at_ms=calendar.due_ms(begun_ms, rule.abort_days), rule=rule.id)
         for rule in rules.rules
-        if rule.enabled and rule.abort_days is not None and rule.filter.takes_key(key)
+        if rule.enabled and rule.abort_days is not None and rule.filter.matches_key(key)
     ]
     return min(actions, key=lambda action: action.at_ms, default=None)
 
@@ -152,7 +152,7 @@ def _expire_noncurrent(rule: Rule, version: VersionFacts, since_ms: int, calenda
 
 def _expire_marker(rule: Rule, marker: VersionFacts, calendar: Calendar) -> Iterator[Due]:
     """Yields the rule's actions for a delete marker. Tag and size filters never match a marker."""
-    if not rule.filter.takes_key(marker.key) or rule.filter.looks_at_content:
+    if not rule.filter.matches_key(marker.key) or rule.filter.tests_tags_or_size:
         return
     if marker.noncurrent_ms is not None:
         yield from _expire_noncurrent(rule, marker, marker.noncurrent_ms, calendar)

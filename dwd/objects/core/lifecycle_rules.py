@@ -39,16 +39,16 @@ class Filter:
     smaller_than: int | None = None
 
     @property
-    def looks_at_content(self) -> bool:
+    def tests_tags_or_size(self) -> bool:
         """Whether the filter tests tags or size, which uploads and delete markers do not have."""
         return bool(self.tags) or self.larger_than is not None or self.smaller_than is not None
 
-    def takes_key(self, key: str) -> bool:
+    def matches_key(self, key: str) -> bool:
         return key.startswith(self.prefix or "")
 
-    def takes(self, key: str, size: int, tags: Mapping[str, str]) -> bool:
+    def matches(self, key: str, size: int, tags: Mapping[str, str]) -> bool:
         return (
-            self.takes_key(key)
+            self.matches_key(key)
             and (self.larger_than is None or size > self.larger_than)
             and (self.smaller_than is None or size < self.smaller_than)
             and all(tags.get(tag.key) == tag.value for tag in self.tags)

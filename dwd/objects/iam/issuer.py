@@ -15,7 +15,7 @@ from dwd.base.errors import AlreadyExists, InvalidArgument, PermissionDenied
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import CALL_SECONDS
 from dwd.meta.client import MetaClient
-from dwd.meta.core.command_versions import too_early
+from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import CreateAccessKey, CreateUser, SetUserState
 from dwd.meta.core.control.iam.entities import (
     CLAIMS,
@@ -32,16 +32,16 @@ from dwd.meta.core.control.rows import Standing
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt_secret, new_access_key
 from dwd.net.keys.keyring import Keyring
 from dwd.objects.access.document import read_policy
-from dwd.objects.access.patterns import Pattern, parts_of
+from dwd.objects.access.patterns import Pattern, split_pattern
 from dwd.objects.access.policy import EXTENDED_VERSION
-from dwd.objects.access.principals import role_named
+from dwd.objects.access.principals import parse_role_name
 from dwd.objects.authentication import Credential
 from dwd.objects.iam import session_groups
 from dwd.objects.iam.claims import list_session_claims, read_claim
 from dwd.objects.iam.oidc import Claims, Provider, TokenVerifier
 from dwd.objects.iam.placeholder_role import is_placeholder_role
 from dwd.objects.iam.sessions import SESSION_PREFIX, Issued, Session, SessionRequest, digest_of, seal
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 SECONDS_MIN, SECONDS_DEFAULT, SECONDS_LIMIT = 900, 3_600, 12 * 3_600
 POLICY_CHARACTERS_MAX = 2_048
@@ -58,7 +58,7 @@ class SessionIssuer:
         self._cached_key: AccessKey | None = None
         self._key_lock = asyncio.Lock()
 
-    async def for_key(self, origin: Credential, request: SessionRequest) -> Issued:
+    async def issue_for_key(self, origin: Credential, request: SessionRequest) -> Issued:
         """Issues a session to the holder of an access key. The session expires no later than the key."""
         if origin.session is not None:
             raise PermissionDenied("sts.access_denied", "Temporary credentials cannot be used to get another session.")
@@ -73,16 +73,16 @@ class SessionIssuer:
         digest = digest_of(origin.secret, self._meta.view.iam(Entity.KEY, key))
         return await self._issue(replace(session, key=key, key_digest=digest, expires_unix_ms=expires_unix_ms))
 
-    async def for_web_identity(self, token: str, request: SessionRequest) -> Issued:
+    async def issue_for_web_identity(self, token: str, request: SessionRequest) -> Issued:
         """Issues a session for an OIDC token. Also raises what `TokenVerifier.verify` raises."""
         name, role = await self._load_role(request)
-        (provider,) = Entity.PROVIDER.among(role)[-1:] or [""]
+        (provider,) = Entity.PROVIDER.list_referenced(role)[-1:] or [""]
         if not (attributes := self._meta.view.iam(Entity.PROVIDER, provider)):
             raise _build_role_denial(request)
         claims = await self._verifier.verify(Provider.of(attributes), token.strip())
         subject = claims["sub"]
         is_usable = 0 < len(subject) <= SUBJECT_CHARACTERS_MAX and subject.isprintable()
-        if not is_usable or not meets(claims, json.loads(role[CLAIMS])):
+        if not is_usable or not matches_claims(claims, json.loads(role[CLAIMS])):
             raise _build_role_denial(request)
         session_claims = list_session_claims(claims)
         session = replace(await self._build_session(request, name, role), provider=provider, claims=session_claims)
@@ -94,7 +94,7 @@ class SessionIssuer:
         return await self._issue(await self._groups.reduce(session))
 
     async def _load_role(self, request: SessionRequest) -> tuple[str, Attributes]:
-        if not (name := role_named(request.role_arn)):
+        if not (name := parse_role_name(request.role_arn)):
             raise InvalidArgument("sts.validation", "RoleArn must have the form arn:aws:iam:::role/NAME.")
         freshness = self._meta.freshness
         if not freshness.is_fresh():
@@ -112,9 +112,9 @@ class SessionIssuer:
         if len(policy := request.policy.strip()) > POLICY_CHARACTERS_MAX:
             raise InvalidArgument("sts.validation", f"Policy must have at most {POLICY_CHARACTERS_MAX} characters.")
         if request.policy:
-            parsed = await in_turns(read_policy(policy.encode(), None))
+            parsed = await run_in_steps(read_policy(policy.encode(), None))
             if parsed.is_extended and self._meta.version(CONTROL_GROUP) < EXTENDED_VERSION:
-                raise too_early("this session policy", EXTENDED_VERSION)
+                raise version_needed_error("this session policy", EXTENDED_VERSION)
         return Session(
             secret=secrets.token_hex(20),
             expires_unix_ms=(self._clock.unix_ms() // 1_000 + seconds) * 1_000,
@@ -127,7 +127,7 @@ class SessionIssuer:
 
     async def _issue(self, session: Session) -> Issued:
         if self._meta.version(CONTROL_GROUP) < VERSION:
-            raise too_early("STS", VERSION)
+            raise version_needed_error("STS", VERSION)
         access_key = SESSION_PREFIX + base64.b32encode(secrets.token_bytes(10)).decode()
         return Issued(
             access_key=access_key, token=seal(session, access_key, await self._load_sealing_key()), session=session
@@ -137,11 +137,13 @@ class SessionIssuer:
         async with self._key_lock:
             row = self._meta.view.access_key(self._cached_key.id).key if self._cached_key else None
             if self._cached_key is None or row is None or row.standing is Standing.DISABLED:
-                self._cached_key = await sealing_key(self._meta, self._keyring, self._clock.monotonic() + CALL_SECONDS)
+                self._cached_key = await ensure_sealing_key(
+                    self._meta, self._keyring, self._clock.monotonic() + CALL_SECONDS
+                )
             return self._cached_key
 
 
-async def sealing_key(meta: MetaClient, keyring: Keyring, deadline: float) -> AccessKey:
+async def ensure_sealing_key(meta: MetaClient, keyring: Keyring, deadline: float) -> AccessKey:
     """Returns a key that encrypts session tokens, creating it if needed. Nodes that race may each create a key."""
     keys = (await meta.read(ListAccessKeys(user=STS_USER), deadline=deadline)).keys
     if enabled_keys := [row for row in keys if row.standing is Standing.ENABLED]:
@@ -158,10 +160,12 @@ async def sealing_key(meta: MetaClient, keyring: Keyring, deadline: float) -> Ac
     return key
 
 
-def meets(claims: Claims, conditions: Mapping[str, list[str]]) -> bool:
+def matches_claims(claims: Claims, conditions: Mapping[str, list[str]]) -> bool:
     """Returns whether each named claim has a value that matches one of its patterns."""
     return all(
-        any(Pattern(parts_of(pattern)).matches(value) for pattern in patterns for value in read_claim(claims, name))
+        any(
+            Pattern(split_pattern(pattern)).matches(value) for pattern in patterns for value in read_claim(claims, name)
+        )
         for name, patterns in conditions.items()
     )
 

@@ -120,7 +120,11 @@ class TokenVerifier:
         async with cache.fetching:
             if clock.monotonic() - cache.tried_at >= RETRY_SECONDS:
                 try:
-                    cache.keys, cache.fetched_at, cache.failure = await published_keys(provider), clock.monotonic(), ""
+                    cache.keys, cache.fetched_at, cache.failure = (
+                        await fetch_signing_keys(provider),
+                        clock.monotonic(),
+                        "",
+                    )
                 except DwError as error:
                     cache.failure = error.message
                 cache.tried_at = clock.monotonic()
@@ -129,7 +133,7 @@ class TokenVerifier:
         return keys
 
 
-async def published_keys(provider: Provider) -> tuple[PublicKey, ...]:
+async def fetch_signing_keys(provider: Provider) -> tuple[PublicKey, ...]:
     """Returns the provider's signing keys, fetching them unless they are configured.
 
     Raises Unavailable sts.provider, or InvalidArgument oidc.bad_keys if the configured keys are unusable.
@@ -146,14 +150,14 @@ async def published_keys(provider: Provider) -> tuple[PublicKey, ...]:
 
 
 async def discover(provider: Provider) -> Mapping[str, Any]:
-    """Returns the provider's configuration. Raises as `ask` does."""
+    """Returns the provider's configuration. Raises as `call_provider` does."""
     discovered = await _fetch(provider, f"{provider.issuer.rstrip('/')}/.well-known/openid-configuration")
     if discovered.get("issuer") != provider.issuer:
         raise _build_provider_error(provider, f"it calls itself {str(discovered.get('issuer'))[:200]!r}")
     return discovered
 
 
-async def ask(
+async def call_provider(
     provider: Provider, url: str, form: bytes | None = None, authorization: str = ""
 ) -> tuple[int, Mapping[str, Any]]:
     """Sends a request to the provider, and returns the status and JSON body.
@@ -185,7 +189,7 @@ async def ask(
 
 
 async def _fetch(provider: Provider, url: str) -> Mapping[str, Any]:
-    return (await ask(provider, url))[1]
+    return (await call_provider(provider, url))[1]
 
 
 def _select_signing_keys(key_set: object) -> tuple[PublicKey, ...]:

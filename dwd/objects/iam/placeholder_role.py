@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dwd.meta.core.control.iam.entities import MINIO_USER, Entity
 from dwd.meta.view import ControlView
-from dwd.objects.access.principals import role_named
+from dwd.objects.access.principals import parse_role_name
 from dwd.objects.settings import MINIO_COMPATIBLE
 
 
@@ -14,7 +14,9 @@ def is_placeholder_role(view: ControlView, user: str, role_arn: str) -> bool:
     The ARN is never ignored for a user who has a role, because a typo must not give the session wider rights.
     """
     attributes = view.iam(Entity.USER, user)
-    if Entity.ROLE.among(attributes) or not (MINIO_USER in attributes or MINIO_COMPATIBLE.of(view.topology())):
+    if Entity.ROLE.list_referenced(attributes) or not (
+        MINIO_USER in attributes or MINIO_COMPATIBLE.of(view.topology())
+    ):
         return False
-    name = role_named(role_arn)
+    name = parse_role_name(role_arn)
     return not (name and view.iam(Entity.ROLE, name[:255]))

@@ -15,7 +15,7 @@ from dwd.meta.view import ControlView
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.policy import Policy, Statement
 from dwd.objects.access.rights import Rights
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 PARSED_MAX = 1_000
 
@@ -48,7 +48,7 @@ class PolicyReader:
         self._view = view
         self._parsed: dict[Labelled, tuple[Statement, ...]] = {}
 
-    async def of_user(self, own: Attributes, *, key: str = "", session: str = "") -> Rights | None:
+    async def build_user_rights(self, own: Attributes, *, key: str = "", session: str = "") -> Rights | None:
         """Returns the rights of the user with attributes `own`, or None if no policy or restriction applies.
 
         `key` and `session` are the policy documents that limit the access key and the session.
@@ -58,7 +58,9 @@ class PolicyReader:
             return None
         return await self._build_rights(attached, limits, creates_buckets=NO_NEW_BUCKETS not in own)
 
-    async def of_role(self, role: str, *, user: Attributes | None = None, key: str = "", session: str = "") -> Rights:
+    async def build_role_rights(
+        self, role: str, *, user: Attributes | None = None, key: str = "", session: str = ""
+    ) -> Rights:
         """Returns the role's rights. The Deny statements of the user who assumed the role still apply."""
         attached = self._list_attached(self._view.iam(Entity.ROLE, role))
         user_policies = self._list_user_policies(user or {})
@@ -74,13 +76,15 @@ class PolicyReader:
 
     def _list_user_policies(self, user: Attributes) -> list[Labelled]:
         attached = self._list_attached(user)
-        for name in Entity.GROUP.among(user):
+        for name in Entity.GROUP.list_referenced(user):
             group = self._view.iam(Entity.GROUP, name)
             attached += self._list_attached(group, f" of group {name}") if group else [_deny_missing(f"group {name}")]
         return attached
 
     def _list_attached(self, holder: Attributes, suffix: str = "") -> list[Labelled]:
-        policies = ((f"policy {name}{suffix}", document_of(self._view, name)) for name in Entity.POLICY.among(holder))
+        policies = (
+            (f"policy {name}{suffix}", document_of(self._view, name)) for name in Entity.POLICY.list_referenced(holder)
+        )
         return [(label, document) if document else _deny_missing(label) for label, document in policies]
 
     async def _build_rights(
@@ -99,7 +103,7 @@ class PolicyReader:
         if (labeled := self._parsed.get(policy)) is None:
             label, document = policy
             try:
-                statements = (await in_turns(read_policy(document.encode(), None))).statements
+                statements = (await run_in_steps(read_policy(document.encode(), None))).statements
             except InvalidArgument:  # a later release has written it
                 return await self._parse_statements((f"{label} cannot be read", _DENY_ALL))
             labeled = tuple(replace(statement, label=f"{label}, {statement.label}") for statement in statements)

@@ -17,7 +17,7 @@ from dwd.objects.access.document import read_policy
 from dwd.objects.access.policy import Policy
 from dwd.objects.iam.sessions import Session
 from dwd.objects.iam.stored_policies import read_stored_policies
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 VERSION = 20
 
@@ -32,7 +32,7 @@ class GroupSelector:
         """Keeps, for each condition, one group that matches and one that does not."""
         conditions, claims = await self._read_conditions(), dict(session.claims)
         if session.policy:
-            conditions = conditions | _find_conditions(await in_turns(read_policy(session.policy.encode(), None)))
+            conditions = conditions | _find_conditions(await run_in_steps(read_policy(session.policy.encode(), None)))
         groups, context = tuple(dict.fromkeys(claims.get("groups", ()))), Context(lambda _: ())
         kept = set(groups[:2])  # a single group would give the variable ${jwt:groups} a value
         for condition in conditions.values():

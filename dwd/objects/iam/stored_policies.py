@@ -11,7 +11,7 @@ from dwd.meta.view import ControlView
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.policy import Policy
 from dwd.objects.access.stored_format import POLICY
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 
 async def read_stored_policies(view: ControlView) -> AsyncIterator[tuple[str, str, Policy]]:
@@ -19,7 +19,7 @@ async def read_stored_policies(view: ControlView) -> AsyncIterator[tuple[str, st
     for kind, name, document in _list_documents(view):
         await asyncio.sleep(0)
         try:
-            policy = await in_turns(read_policy(document, name if kind == "bucket" else None))
+            policy = await run_in_steps(read_policy(document, name if kind == "bucket" else None))
         except InvalidArgument:
             continue
         yield kind, name, policy

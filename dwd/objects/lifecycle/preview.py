@@ -65,7 +65,7 @@ class Preview:
     more: bool
 
 
-async def plan_of(meta: MetaClient, bucket: str, *, deadline: float) -> Plan:
+async def read_lifecycle_plan(meta: MetaClient, bucket: str, *, deadline: float) -> Plan:
     """Reads the current plan from the control group. Raises NotFound."""
     row = (await meta.read(GetBucket(name=bucket), deadline=deadline)).bucket
     if row is None:

@@ -14,8 +14,8 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.commands import DueRestores, Moved, Restored, RestoreVersion
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.idle_groups import IdleGroups
-from dwd.objects.core.headers import decode_more
-from dwd.objects.restore import restoring
+from dwd.objects.core.headers import decode_if_extended
+from dwd.objects.restore import build_restore_command
 from dwd.runtime.worker import Progress
 
 PAGE = 100
@@ -36,10 +36,10 @@ class RestoreWorker:
     async def work(self) -> Progress:
         """Processes one page of each shard that this node leads."""
         groups = [group for group in self._meta.shards() if self._meta.leads(group)]
-        self._idle_groups.keep(groups)
+        self._idle_groups.retain_only(groups)
         busy = False
         for group in groups:
-            if not self._idle_groups.holds(group, self._meta.position(group), self._clock.monotonic()):
+            if not self._idle_groups.is_idle(group, self._meta.position(group), self._clock.monotonic()):
                 busy |= await self._expire_page(group)
         return Progress.BUSY if busy else Progress.IDLE
 
@@ -50,7 +50,7 @@ class RestoreWorker:
         for restore in page.restored:
             await self._expire_restore(group, restore, now_ms)
         if not page.restored:
-            self._idle_groups.note(
+            self._idle_groups.mark_idle(
                 group, position, until=self._clock.monotonic() + self._compute_wait_seconds(page.next_unix_ms, now_ms)
             )
         return len(page.restored) == PAGE
@@ -65,10 +65,12 @@ class RestoreWorker:
         bucket = self._meta.view.bucket(restore.bucket)
         query = HeadObject(bucket=restore.bucket, key=restore.key, version=restore.version)
         row = (await self._meta.read_group(group, query, deadline=self._new_deadline())).object
-        until_ms = 0 if row is None or row.marker else decode_more(row.headers).restored_until_ms
+        until_ms = 0 if row is None or row.marker else decode_if_extended(row.headers).restored_until_ms
         if until_ms > now_ms:
             return
-        deferred = restore.until_unix_ms < 0 and row and not row.marker and decode_more(row.headers).storage_class
+        deferred = (
+            restore.until_unix_ms < 0 and row and not row.marker and decode_if_extended(row.headers).storage_class
+        )
         if bucket is None or row is None or not (until_ms or deferred):
             placeholder = Moved(key=restore.key, version=restore.version, seen=LogIndex(0), headers=b"")
             command = RestoreVersion(
@@ -80,7 +82,7 @@ class RestoreWorker:
                 until_unix_ms=0,
             )
         else:
-            command = restoring(row, bucket, 0)
+            command = build_restore_command(row, bucket, 0)
         try:
             _ = await self._meta.shard(group, command, deadline=self._new_deadline())
         except Conflict as error:

@@ -14,11 +14,11 @@ from dwd.meta.core.shard.commands import AgedVersion, AgedVersions
 from dwd.meta.core.shard.queries import ListUploads
 from dwd.meta.core.shard.rows import UploadRow
 from dwd.objects.class_retention import retention_classes, with_class_lock
-from dwd.objects.core.headers import decode_more
-from dwd.objects.core.lifecycle_actions import STANDARD, Calendar, Due, VersionFacts, aborts, due_action
+from dwd.objects.core.headers import decode_if_extended
+from dwd.objects.core.lifecycle_actions import STANDARD, Calendar, Due, VersionFacts, due_action, upload_abort_due
 from dwd.objects.core.lifecycle_rules import Rules
-from dwd.objects.lifecycle.core.passes import Part, Pass, Stretch, stretches, traces
-from dwd.runtime.turns import in_turns
+from dwd.objects.lifecycle.core.passes import Part, Pass, Stretch, build_tag_filters, plan_scan_ranges
+from dwd.runtime.turns import run_in_steps
 
 JUDGED_A_PIECE = 2_000
 """The number of rule evaluations between yields to the event loop. They take a few milliseconds."""
@@ -58,14 +58,14 @@ class Scanner:
 
     async def look(self, group: GroupId, at: Pass, *, deadline: float) -> Page:
         """Scans the next page of this shard from the cursor `at`, and returns the actions that are due."""
-        ranges = stretches(self.rules, at.as_of_ms, self.calendar)
+        ranges = plan_scan_ranges(self.rules, at.as_of_ms, self.calendar)
         if at.stretch >= len(ranges):
-            return Page(behind=at.next_stretch(len(ranges)))
+            return Page(behind=at.next_range(len(ranges)))
         stretch = ranges[at.stretch]
         page = await (self._scan_uploads if stretch.part is Part.UPLOADS else self._scan_versions)(
             group, at, stretch, deadline
         )
-        return page if page.behind.key else replace(page, behind=page.behind.next_stretch(len(ranges)))
+        return page if page.behind.key else replace(page, behind=page.behind.next_range(len(ranges)))
 
     async def _scan_versions(self, group: GroupId, cursor: Pass, stretch: Stretch, deadline: float) -> Page:
         query = AgedVersions(
@@ -76,13 +76,15 @@ class Scanner:
             after_key=cursor.key,
             after_stamp=Stamp(int(cursor.behind or 0)),
             limit=PAGE,
-            traces=traces(self.rules, stretch, cursor.as_of_ms, self.calendar),
+            traces=build_tag_filters(self.rules, stretch, cursor.as_of_ms, self.calendar),
         )
         answer = await self.meta.read_group(group, query, deadline=deadline)
         return Page(
-            versions=await in_turns(self._find_due_versions(answer.versions, cursor.as_of_ms)),
+            versions=await run_in_steps(self._find_due_versions(answer.versions, cursor.as_of_ms)),
             scanned=answer.scanned,
-            behind=cursor.moved(answer.next_key, str(answer.next_stamp)) if answer.more else cursor.moved("", ""),
+            behind=cursor.advance_to(answer.next_key, str(answer.next_stamp))
+            if answer.more
+            else cursor.advance_to("", ""),
         )
 
     def _find_due_versions(self, versions: tuple[AgedVersion, ...], as_of_ms: int) -> Work[tuple[DueVersion, ...]]:
@@ -108,20 +110,20 @@ class Scanner:
         answer = await self.meta.read_group(group, query, deadline=deadline)
         due_uploads = []
         for upload in answer.uploads:
-            due = aborts(self.rules, upload.key, stamp_ms(upload.initiated), self.calendar)
+            due = upload_abort_due(self.rules, upload.key, stamp_ms(upload.initiated), self.calendar)
             if due is not None and due.at_ms <= cursor.as_of_ms:
                 due_uploads.append(DueUpload(upload=upload, due=due))
         last = answer.uploads[-1] if answer.truncated else None
         return Page(
             uploads=tuple(due_uploads),
             scanned=len(answer.uploads),
-            behind=cursor.moved("", "") if last is None else cursor.moved(last.key, last.upload),
+            behind=cursor.advance_to("", "") if last is None else cursor.advance_to(last.key, last.upload),
         )
 
 
 def version_facts(version: AgedVersion) -> VersionFacts:
     """Returns what lifecycle rules need to know of a version."""
-    row, headers = version.object, decode_more(version.object.headers)
+    row, headers = version.object, decode_if_extended(version.object.headers)
     return VersionFacts(
         key=row.key,
         size=row.size,

@@ -24,13 +24,13 @@ from dwd.meta.core.shard.commands import GetCursor, SetCursor
 from dwd.objects.core.lifecycle_actions import REAL_DAYS, Calendar
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Rules, decode_rules
 from dwd.objects.lifecycle.core.days import calendar_of
-from dwd.objects.lifecycle.core.passes import PASSES_A_DAY, Pass, decode_pass, digest_of, pass_now
+from dwd.objects.lifecycle.core.passes import PASSES_A_DAY, Pass, choose_pass, decode_pass, digest_of
 from dwd.objects.lifecycle.executor import ActionExecutor
 from dwd.objects.lifecycle.scanner import Scanner
 from dwd.objects.old_disks import require_caught_up
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 CURSOR = "lifecycle"
@@ -100,8 +100,8 @@ class LifecycleWorker:
             await self._meta.freshness.ensure()
         names = self._meta.view.buckets_with(LIFECYCLE)
         if names is not self._cached_rules[0]:
-            self._cached_rules = (names, await in_turns(self._read(names)))
-        due = await in_turns(self._find_due_scans(self._cached_rules[1]))
+            self._cached_rules = (names, await run_in_steps(self._read(names)))
+        due = await run_in_steps(self._find_due_scans(self._cached_rules[1]))
         start = self._next_scan % max(1, len(due))
         self._next_scan = start + PAGES
         errors, busy = list[DwError](), len(due) > PAGES
@@ -138,7 +138,7 @@ class LifecycleWorker:
                 scan = self._scans.get((group, bucket.row.name))
                 if scan is not None:
                     scans[group, bucket.row.name] = scan
-                if scan is None or pass_now(scan.at, bucket.digest, now_ms, calendar) is not None:
+                if scan is None or choose_pass(scan.at, bucket.digest, now_ms, calendar) is not None:
                     due_scans.append((group, bucket))
             if not number % BUCKETS_A_PIECE:
                 yield
@@ -167,7 +167,7 @@ class LifecycleWorker:
         scan = self._scans.get((group, row.name)) or await self._resume(group, row.name)
         self._scans[group, row.name] = scan
         calendar = self._read_calendar()
-        cursor = pass_now(scan.at, ruled.digest, self._clock.unix_ms(), calendar)
+        cursor = choose_pass(scan.at, ruled.digest, self._clock.unix_ms(), calendar)
         if cursor is None:
             return False
         scanner = Scanner(meta=self._meta, bucket=row, rules=ruled.rules, calendar=calendar)

@@ -59,7 +59,7 @@ class DiskBudget:
         for removed in reports.keys() - {hex_id(row.node) for row in self._meta.view.topology().nodes}:
             await self._records.remove(removed)
 
-    def by_shard(self) -> dict[int, int]:
+    def free_bytes_by_shard(self) -> dict[int, int]:
         """Returns the least free space among each shard's live replicas. Shards with enough are left out."""
         reports, least = self._read_reports(), dict[int, int]()
         for row in self._meta.view.topology().nodes:
@@ -76,7 +76,7 @@ class DiskBudget:
         return OutboxSpace(event_bytes=spare - spare % STEP_BYTES, shards=shards)
 
     def _read_reports(self) -> dict[str, OutboxSpace]:
-        return {record.name: record.value for record in self._records.known(self._meta.view)}
+        return {record.name: record.value for record in self._records.read_local(self._meta.view)}
 
 
 def _differs(old: OutboxSpace, new: OutboxSpace) -> bool:

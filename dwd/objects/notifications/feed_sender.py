@@ -20,13 +20,13 @@ from dwd.base.versions import CURRENT
 from dwd.meta.client import MetaClient
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import GetCursor, SetCursor
-from dwd.meta.core.shard.cursors import NO_BUCKET, decode_place, encode_place
+from dwd.meta.core.shard.cursors import NO_BUCKET, decode_feed_position, encode_feed_position
 from dwd.meta.core.shard.outbox.commands import Subscription
 from dwd.meta.core.shard.outbox.rows import Details
 from dwd.meta.core.shard.queries import ChangesAnswer, ChangesPage
 from dwd.meta.core.shard.rows import Change
-from dwd.objects.notifications.core.records import ObjectEvent, message
-from dwd.objects.notifications.outboxes import TOLD, subscriptions
+from dwd.objects.notifications.core.records import ObjectEvent, encode_event_message
+from dwd.objects.notifications.outboxes import TOLD, read_subscriptions
 from dwd.objects.notifications.webhook import Poster, Webhook
 
 PAGE = 200
@@ -86,7 +86,7 @@ class FeedSender:
         """
         query = GetCursor(bucket=NO_BUCKET, name=self._cursor)
         if (await self._meta.read_group(group, query, deadline=self._new_deadline())).value:
-            recorded = await subscriptions(self._meta, group, deadline=self._new_deadline())
+            recorded = await read_subscriptions(self._meta, group, deadline=self._new_deadline())
             more = await self._send_page(group, webhook, rules, recorded)
             if more or any(group in self._meta.holders(bucket) for bucket in rules.keys() - recorded.keys()):
                 return more
@@ -117,7 +117,7 @@ class FeedSender:
             changes = [change for change in page.changes if _is_due(change, cursor.stamp, recorded.get(change.bucket))]
             events = [event for change in changes if (event := self._match_event(change, rules.get(change.bucket, ())))]
             if events:
-                await self._poster.post(webhook, message(events, self._region))
+                await self._poster.post(webhook, encode_event_message(events, self._region))
                 TOLD.add(len(events))
             has_sent, more = bool(events), page.more
             cursor.index = page.next_after
@@ -125,13 +125,13 @@ class FeedSender:
             if not more:
                 cursor.stamp, cursor.settled, cursor.gaps = cursor.latest, position, False
         if cursor.index > cursor.kept and (has_sent or self._clock.monotonic() >= cursor.kept_at + KEPT_SECONDS):
-            await self._save_cursor(group, encode_place(cursor.index, cursor.stamp))
+            await self._save_cursor(group, encode_feed_position(cursor.index, cursor.stamp))
             cursor.kept, cursor.kept_at = cursor.index, self._clock.monotonic()
         return more
 
     def _match_event(self, change: Change, rules: Sequence[Rule]) -> ObjectEvent | None:
         event = _classify_change(change)
-        if not (rule_ids := [rule.rule_id for rule in rules if rule.wants(event, change.key)]):
+        if not (rule_ids := [rule.rule_id for rule in rules if rule.matches(event, change.key)]):
             return None
         row = self._meta.view.bucket(change.bucket)
         details = Details(event, rule_ids, "" if row is None else row.owner, change.version, change.size, change.etag)
@@ -163,7 +163,7 @@ class FeedSender:
         else:
             receipt = await self._save_cursor(group, b"")
             index, stamp = receipt.index, receipt.stamp
-            await self._save_cursor(group, encode_place(index, stamp))
+            await self._save_cursor(group, encode_feed_position(index, stamp))
         return _FeedCursor(index=index, stamp=stamp, latest=stamp, kept=index, kept_at=self._clock.monotonic())
 
     async def _save_cursor(self, group: GroupId, value: bytes) -> Receipt:
@@ -176,7 +176,7 @@ class FeedSender:
 
 def _decode_cursor(value: bytes) -> tuple[LogIndex, Stamp]:
     """Returns the log index and timestamp of a saved cursor. Raises Corrupt."""
-    cursor = decode_place(value)
+    cursor = decode_feed_position(value)
     if cursor is None:
         raise Corrupt("notifying.cursor_damaged", "the cursor of a webhook is corrupt")
     return cursor

@@ -26,10 +26,10 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.outbox.commands import PAGE_MAX, EventQueue, RemoveEvents, SetSubscription, Subscription
 from dwd.meta.core.tx import INTEGER_MAX
 from dwd.objects.notifications.disk_budget import DiskBudget
-from dwd.objects.notifications.outboxes import DROPPED, Outboxes, subscriptions
+from dwd.objects.notifications.outboxes import DROPPED, Outboxes, read_subscriptions
 from dwd.objects.settings import OUTBOX_BYTES_MAX
 from dwd.runtime.observability.metrics import Audience, gauge
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 from dwd.runtime.worker import Progress
 
 OUTBOX_BYTES_MIN = 16 * MIB
@@ -73,7 +73,7 @@ class OutboxWorker:
         self.backlog, self.fullness = 0, 0.0
         self.idle_seconds = REST_SECONDS
 
-    async def export(self) -> None:
+    async def export_metrics(self) -> None:
         """Publishes the gauges until the task is canceled."""
         with ExitStack() as stack:
             stack.callback(_BACKLOG.watch(lambda: self.backlog))
@@ -106,7 +106,7 @@ class OutboxWorker:
 
     def _compute_limits(self, sizes: Mapping[GroupId, int], bound: int) -> dict[GroupId, int]:
         """Lowers the bound of each shard to what its disks allow. The outboxes that have events share the space."""
-        budgets, growing = self._room.by_shard() if sizes else {}, max(1, sum(map(bool, sizes.values())))
+        budgets, growing = self._room.free_bytes_by_shard() if sizes else {}, max(1, sum(map(bool, sizes.values())))
         floored = {group: max(size, OUTBOX_BYTES_MIN) for group, size in sizes.items() if group in budgets}
         self._caps = {group: self._caps.get(group, size) for group, size in floored.items() if not budgets[group]}
         allowed = {group: size + budgets[group] // growing for group, size in floored.items()} | self._caps
@@ -134,10 +134,10 @@ class OutboxWorker:
         last = self._compared.get(group)
         if last is not None and last.buckets is buckets and (last.position == position or now < last.until):
             return
-        present = await subscriptions(self._meta, group, deadline=self._new_deadline())
+        present = await read_subscriptions(self._meta, group, deadline=self._new_deadline())
         names = sorted({*buckets, *present})
         differing = (name if self._build_correction(group, name, present.get(name), 0) else "" for name in names)
-        if due := list(filter(None, await in_turns(collect(differing, BUCKETS_A_PIECE)))):
+        if due := list(filter(None, await run_in_steps(collect(differing, BUCKETS_A_PIECE)))):
             revision = self._meta.view.log_index()
             await self._meta.refresh_view(
                 deadline=self._new_deadline()

@@ -54,7 +54,7 @@ class Outboxes:
             query = ListQueues(after_bucket=queues[-1].bucket, after_webhook=queues[-1].webhook)
 
 
-async def subscriptions(meta: MetaClient, group: GroupId, *, deadline: float) -> dict[str, Subscription]:
+async def read_subscriptions(meta: MetaClient, group: GroupId, *, deadline: float) -> dict[str, Subscription]:
     """Returns the shard's subscriptions by bucket."""
     by_bucket: dict[str, Subscription] = {}
     while True:

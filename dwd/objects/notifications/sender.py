@@ -20,7 +20,7 @@ from dwd.base.notifications import KIND, OUTBOX_VERSION, Rule, decode_rules
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.outbox.commands import PeekQueue, RemoveEvents
 from dwd.meta.core.shard.outbox.rows import ORDINAL_BITS, decode_details
-from dwd.objects.notifications.core.records import ObjectEvent, message
+from dwd.objects.notifications.core.records import ObjectEvent, encode_event_message
 from dwd.objects.notifications.feed_sender import FeedSender
 from dwd.objects.notifications.outboxes import DROPPED, TOLD
 from dwd.objects.notifications.webhook import Poster, Webhook
@@ -54,10 +54,10 @@ class WebhookDestination(Destination):
 
     webhook: Webhook | None = None
 
-    def holds(self, webhook: Webhook | None, now: float) -> bool:
+    def is_backing_off(self, webhook: Webhook | None, now: float) -> bool:
         return self.pause_seconds > 0 and self.webhook == webhook and now < self.due
 
-    def extend(self, webhook: Webhook | None, now: float) -> None:
+    def extend_backoff(self, webhook: Webhook | None, now: float) -> None:
         self.webhook = webhook
         self.back_off(now, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX)
 
@@ -127,7 +127,7 @@ class Sender:
 
     async def _send(self, group: GroupId, bucket: str, webhook: Webhook) -> bool:
         now, pause = self._clock.monotonic(), self._pauses.get((group, bucket))
-        if pause is not None and pause.holds(webhook, now):
+        if pause is not None and pause.is_backing_off(webhook, now):
             return False
         limit = self._message_events if now < self._smaller_until else MESSAGE_EVENTS_MAX
         query = PeekQueue(bucket=bucket, webhook=self._name, limit=limit)
@@ -143,14 +143,14 @@ class Sender:
             events = self._filter_permitted(bucket, events)
         try:
             if events:
-                await self._poster.post(webhook, message(events, self._region))
+                await self._poster.post(webhook, encode_event_message(events, self._region))
         except Unavailable as error:
             status, now = error.fields.get("status"), self._clock.monotonic()
             if status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and len(events) > 1:
                 self._message_events, self._smaller_until = len(events) // 2, now + SMALLER_SECONDS
                 return True
             if status in _REFUSALS:
-                self._pauses.setdefault((group, bucket), WebhookDestination()).extend(webhook, now)
+                self._pauses.setdefault((group, bucket), WebhookDestination()).extend_backoff(webhook, now)
                 self.refusal = error
             raise
         self._pauses.pop((group, bucket), None)

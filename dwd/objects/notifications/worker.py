@@ -18,7 +18,7 @@ from dwd.objects.notifications.webhook import Poster, Webhook
 from dwd.runtime.delivery import start_rounds
 from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.tasks import Tasks
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 from dwd.runtime.worker import Progress
 
 WEBHOOKS_AT_ONCE = 16
@@ -77,7 +77,7 @@ class NotifyWorker:
         """Starts a delivery task for each idle webhook, and waits briefly for all to end. Raises the first failure."""
         names = self._meta.view.buckets_with(KIND)
         if names is not self._rules[0]:
-            self._rules = (names, await in_turns(self._read(names)))
+            self._rules = (names, await run_in_steps(self._read(names)))
         outboxes, self._queues = await self._outboxes.queues(), {}
         for group, queues in outboxes.items():
             for queue in queues:
@@ -121,7 +121,7 @@ class NotifyWorker:
         webhook = None
         try:
             webhook = self._webhook_of(name)
-            if state.holds(webhook, self._clock.monotonic()):
+            if state.is_backing_off(webhook, self._clock.monotonic()):
                 return False
             if webhook is None:
                 raise _build_missing_error(name.partition("/")[0], min(rules) if rules else queues[0][1])
@@ -131,7 +131,7 @@ class NotifyWorker:
         except DwError as error:
             _FAILED.add(1)
             if error is not sender.refusal:
-                state.extend(webhook, self._clock.monotonic())
+                state.extend_backoff(webhook, self._clock.monotonic())
             if error.code in {"notifying.webhook_failed", "notifying.webhook_missing"}:
                 await sender.discard_unwanted(queues, remote_exists=webhook is not None)
             raise

@@ -16,15 +16,22 @@ from dwd.objects.core.checksums import composite_etag
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3client.core import answers
 from dwd.objects.s3client.core.address import ServerAddress
-from dwd.objects.s3client.core.features import ASSUMED, Feature, Features, conditions_of, holds, needed_for
+from dwd.objects.s3client.core.features import (
+    ASSUMED,
+    Feature,
+    Features,
+    choose_condition_feature,
+    conditional_headers,
+    is_precondition_met,
+)
 from dwd.objects.s3client.core.object_facts import (
     check_download,
-    has_own_key,
     has_tags,
     headers_of,
     is_decompressed,
-    object_of,
+    parse_remote_object,
     size_of,
+    uses_sse_c_or_kms,
 )
 from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.core.refusals import is_unsupported
@@ -34,12 +41,12 @@ from dwd.objects.s3client.executor import RequestExecutor
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteObject, Undeleted
 from dwd.objects.s3client.probe import FeatureStore, probe
 from dwd.objects.s3client.reader import HttpReader
-from dwd.objects.s3client.server import Server, lower
+from dwd.objects.s3client.server import Server, lowercase_headers
 from dwd.objects.s3client.upload_body import SentBody
 from dwd.objects.s3protocol.dates import parse_iso_date
 from dwd.objects.upload_port import Body
 from dwd.objects.values import CompletedPart, ObjectHeaders, Precondition
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 PARTS_MAX = 10_000
 _FOLDER_CHARACTERS_MAX = 240
@@ -68,10 +75,10 @@ class HttpBucket:
         self._probe_refused = False
         self.insist = self.executor.insist
 
-    def of_version(self, version: str) -> HttpBucket:
+    def with_version(self, version: str) -> HttpBucket:
         """Returns a view for reading, in which every request for an object names that version."""
         view = copy(self)
-        view.executor = self.executor.of_version(version)
+        view.executor = self.executor.with_version(version)
         return view
 
     async def features(self, folder: str) -> Features:
@@ -90,19 +97,19 @@ class HttpBucket:
         keys, positions = LoopGuard(after), LoopGuard(position)
         while True:
             answer = await self.executor.ask(Request(method="GET", query=(*query, *position)))
-            listing = await in_turns(answers.read_listing(answer.document))
+            listing = await run_in_steps(answers.read_listing(answer.document))
             if not all(entry.key.startswith(prefix) for entry in listing.objects):
-                raise answers.malformed("a listing contains keys that were not requested")
+                raise answers.malformed_response("a listing contains keys that were not requested")
             keys.advance(listing.last or None)
             yield listing.objects
             if not listing.truncated:
                 return
             if not (listing.token or listing.last):
-                raise answers.malformed("a truncated listing has no continuation marker")
+                raise answers.malformed_response("a truncated listing has no continuation marker")
             position = [("continuation-token", listing.token)] if listing.token else [("start-after", listing.last)]
             positions.advance(position)
 
-    async def keys_ever(self, prefix: str) -> AsyncGenerator[str, None]:
+    async def iter_version_keys(self, prefix: str) -> AsyncGenerator[str, None]:
         """Yields the key of every version, including objects hidden by a delete marker."""
         position: tuple[tuple[str, str], ...] = ()
         guard = LoopGuard()
@@ -120,9 +127,9 @@ class HttpBucket:
         """Returns a page of versions and the position of the next, which is empty at the end."""
         query = (("versions", ""), ("encoding-type", "url"), ("prefix", prefix), ("max-keys", str(limit)), *position)
         answer = await self.executor.ask(Request(method="GET", query=query))
-        versions, next_position = await in_turns(answers.read_versions(answer.document))
+        versions, next_position = await run_in_steps(answers.read_versions(answer.document))
         if next_position and next_position == position:
-            raise answers.malformed("a truncated listing has no continuation marker")
+            raise answers.malformed_response("a truncated listing has no continuation marker")
         return versions, next_position
 
     async def find(self, key: str) -> RemoteObject | None:
@@ -136,8 +143,8 @@ class HttpBucket:
                 return None
             response = await self._open_as_stored(request)
         response.close()
-        headers = lower(response.headers)
-        return await self._fetch_tags(object_of(key, headers), headers)
+        headers = lowercase_headers(response.headers)
+        return await self._fetch_tags(parse_remote_object(key, headers), headers)
 
     async def first_part_bytes(self, key: str, *, etag: str) -> int:
         # For a HEAD request, SeaweedFS 4.18 returns the length of the whole object.
@@ -155,9 +162,9 @@ class HttpBucket:
 
     async def open(self, key: str, *, etag: str = "", wanted: ByteRange | None = None) -> HttpReader:
         response = await self._get(key, etag, wanted)
-        headers = lower(response.headers)
+        headers = lowercase_headers(response.headers)
         try:
-            info = object_of(key, headers)
+            info = parse_remote_object(key, headers)
             if wanted is None:
                 info = await self._fetch_tags(info, headers)
         except BaseException:
@@ -180,17 +187,17 @@ class HttpBucket:
             return await self._send(Request(method="PUT", key=key, headers=request_headers, streams=True), body)
 
     async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
-        answer = await self.executor.ask(_build_xml_request("POST", "", "delete", answers.deletion(objects)))
-        undeleted = await in_turns(answers.read_deletion(answer.document))
+        answer = await self.executor.ask(_build_xml_request("POST", "", "delete", answers.encode_deletion(objects)))
+        undeleted = await run_in_steps(answers.read_deletion(answer.document))
         if not {entry.key for entry in undeleted} <= {entry.key for entry in objects}:
-            raise answers.malformed("an error refers to an object that was not in the delete request")
+            raise answers.malformed_response("an error refers to an object that was not in the delete request")
         return undeleted
 
     async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
         request = Request(method="POST", key=key, query=(("uploads", ""),), headers=headers_of(headers))
         answer = await self.executor.ask(request)
         document = answers.read_text(answer.document, "InitiateMultipartUploadResult", "UploadId")
-        return await in_turns(document)
+        return await run_in_steps(document)
 
     async def put_part(self, key: str, upload: str, number: int, body: Body) -> CompletedPart:
         query = (("partNumber", str(number)), ("uploadId", upload))
@@ -203,9 +210,9 @@ class HttpBucket:
         while more:
             query = (("uploadId", upload), ("part-number-marker", str(after)))
             answer = await self.executor.ask(Request(method="GET", key=key, query=query))
-            page, next_marker = await in_turns(answers.read_parts(answer.document))
+            page, next_marker = await run_in_steps(answers.read_parts(answer.document))
             if not all(after < part.number <= PARTS_MAX for part in page):
-                raise answers.malformed("a listing contains parts that were not requested")
+                raise answers.malformed_response("a listing contains parts that were not requested")
             parts += page
             after, more = next_marker, next_marker > 0
         return tuple(parts)
@@ -218,7 +225,7 @@ class HttpBucket:
             key=key,
             query=(("uploadId", upload),),
             headers={"content-type": "application/xml"},
-            document=answers.completion(parts),
+            document=answers.encode_completion(parts),
             slow=True,
         )
         try:
@@ -231,11 +238,11 @@ class HttpBucket:
             if current is None or current.etag != expected:
                 raise
             return expected
-        if etag := await in_turns(answers.read_completion(answer.document)):
+        if etag := await run_in_steps(answers.read_completion(answer.document)):
             return etag
         current = await self.find(key)  # Ceph 16 leaves the ETag empty
         if current is None or current.etag != composite_etag([part.etag for part in parts]):
-            raise answers.malformed("a completed upload has no ETag, and its object does not exist")
+            raise answers.malformed_response("a completed upload has no ETag, and its object does not exist")
         return current.etag
 
     async def ensure_tags(self, key: str, tags: Mapping[str, str], *, etag: str) -> None:
@@ -243,14 +250,14 @@ class HttpBucket:
         if current is None or current.etag != etag or current.headers.tags:
             return
         try:
-            _ = await self.executor.command(_build_xml_request("PUT", key, "tagging", answers.tagging(tags)))
+            _ = await self.executor.execute(_build_xml_request("PUT", key, "tagging", answers.encode_tagging(tags)))
         except DwError as error:
             if error.code != "remote.not_offered":
                 raise
 
     async def abort_upload(self, key: str, upload: str) -> None:
         try:
-            _ = await self.executor.command(Request(method="DELETE", key=key, query=(("uploadId", upload),)))
+            _ = await self.executor.execute(Request(method="DELETE", key=key, query=(("uploadId", upload),)))
         except NotFound as error:
             if error.code != "remote.no_such_upload":
                 raise
@@ -263,7 +270,7 @@ class HttpBucket:
             if error.code != "remote.no_object_lock" and not is_unsupported(error):
                 raise
             return False
-        return await in_turns(answers.read_object_lock(answer.document))
+        return await run_in_steps(answers.read_object_lock(answer.document))
 
     async def retain(self, key: str, until_unix_ms: int, *, version: str = "") -> None:
         """Locks `version`, or the current version, in compliance mode.
@@ -273,9 +280,9 @@ class HttpBucket:
         if until_unix_ms <= self._clock.unix_ms():
             return
         version_query = (("versionId", version),) if version else ()
-        request = _build_xml_request("PUT", key, "retention", answers.retention(until_unix_ms))
+        request = _build_xml_request("PUT", key, "retention", answers.encode_retention(until_unix_ms))
         try:
-            _ = await self.executor.command(replace(request, query=(*request.query, *version_query)))
+            _ = await self.executor.execute(replace(request, query=(*request.query, *version_query)))
         except DwError as error:
             if error.retryable or isinstance(error, NotFound):
                 raise
@@ -285,7 +292,9 @@ class HttpBucket:
 
     async def set_legal_hold(self, key: str, *, held: bool) -> None:
         """Sets or lifts the legal hold on the current version."""
-        _ = await self.executor.command(_build_xml_request("PUT", key, "legal-hold", answers.legal_hold(held=held)))
+        _ = await self.executor.execute(
+            _build_xml_request("PUT", key, "legal-hold", answers.encode_legal_hold(held=held))
+        )
 
     @asynccontextmanager
     async def _conditional(
@@ -300,17 +309,17 @@ class HttpBucket:
             return
         features = await self._probe_features(key)
         check_first |= self._probe_refused
-        feature = needed_for(precondition, features)
+        feature = choose_condition_feature(precondition, features)
         # Ceph 16 (no quoted If-Match) ignores If-None-Match once versioning is enabled, even after the probe.
         check_first |= feature is Feature.IF_NONE_MATCH and Feature.IF_MATCH not in features
-        if (check_first or feature is None) and not holds(precondition, await self.find(key)):
+        if (check_first or feature is None) and not is_precondition_met(precondition, await self.find(key)):
             raise Conflict("remote.changed", f"{key!r} was modified concurrently on the server")
         try:
-            yield {} if feature is None else conditions_of(precondition, feature)
+            yield {} if feature is None else conditional_headers(precondition, feature)
         except DwError as error:
             if feature is None or "http_status" not in error.fields:
                 raise
-            is_spurious = error.code == "remote.changed" and holds(precondition, await self.find(key))
+            is_spurious = error.code == "remote.changed" and is_precondition_met(precondition, await self.find(key))
             if error.fields["s3_code"] == "NotImplemented" or (is_spurious and precondition.if_match):
                 self._refused.add(feature)
             elif not is_spurious:
@@ -348,7 +357,7 @@ class HttpBucket:
         if gzip were accepted.
         """
         response = await self.executor.open(request)
-        headers = lower(response.headers)
+        headers = lowercase_headers(response.headers)
         if not is_decompressed(headers) and size_of(headers) is not None:
             return response
         response.close()
@@ -359,7 +368,7 @@ class HttpBucket:
         if not has_tags(headers):
             return info
         answer = await self.executor.ask(Request(method="GET", key=info.key, query=(("tagging", ""),)))
-        tags = await in_turns(answers.read_tags(answer.document))
+        tags = await run_in_steps(answers.read_tags(answer.document))
         return replace(info, headers=replace(info.headers, tags=tags))
 
     async def _get(self, key: str, etag: str, wanted: ByteRange | None) -> aiohttp.ClientResponse:
@@ -368,7 +377,7 @@ class HttpBucket:
             headers["range"] = f"bytes={wanted.start}-{wanted.end - 1}"
         response = await self._open_as_stored(Request(method="GET", key=key, headers=headers))
         try:
-            check_download(key, response.status, lower(response.headers), etag, wanted)
+            check_download(key, response.status, lowercase_headers(response.headers), etag, wanted)
         except DwError:
             response.close()
             raise
@@ -385,13 +394,13 @@ class HttpBucket:
             if sent.failure is not None:
                 raise sent.failure from error
             raise
-        etag = answers.unquoted(answer.headers.get("etag", ""))
-        sent.check(etag, is_md5=not has_own_key(answer.headers))
+        etag = answers.unquote_etag(answer.headers.get("etag", ""))
+        sent.check(etag, is_md5=not uses_sse_c_or_kms(answer.headers))
         return etag
 
 
 def _build_if_match(etag: str) -> dict[str, str]:
-    return {"if-match": answers.quoted(etag)} if etag else {}
+    return {"if-match": answers.quote_etag(etag)} if etag else {}
 
 
 def _build_xml_request(method: str, key: str, resource: str, document: bytes) -> Request:

@@ -19,13 +19,13 @@ from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.base.units import MIB
 from dwd.objects.s3client.core.address import ServerAddress
-from dwd.objects.s3client.core.answers import malformed
-from dwd.objects.s3client.core.refusals import DOCUMENT_BYTES_MAX, Refusal, refusal, refusal_within
+from dwd.objects.s3client.core.answers import malformed_response
+from dwd.objects.s3client.core.refusals import DOCUMENT_BYTES_MAX, Refusal, find_embedded_error, parse_error_response
 from dwd.objects.s3client.core.requests import Keys, Request, Signer
 from dwd.objects.s3client.core.retry_policy import TRIES_MAX, pause_seconds, should_retry
 from dwd.objects.s3client.credentials import Credentials
 from dwd.objects.s3client.request_timer import PROGRESS_BYTES
-from dwd.objects.s3client.server import SILENCE_SECONDS_MAX, Server, lower, translated
+from dwd.objects.s3client.server import SILENCE_SECONDS_MAX, Server, lowercase_headers, translate_connection_error
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
@@ -68,7 +68,7 @@ class RequestExecutor:
         self._signer = Signer(bucket)
         self.version = ""
 
-    def of_version(self, version: str) -> RequestExecutor:
+    def with_version(self, version: str) -> RequestExecutor:
         """Returns an executor whose requests for objects name that version."""
         executor = copy(self)
         executor.version = version
@@ -82,7 +82,7 @@ class RequestExecutor:
 
         return await self.insist(attempt)
 
-    async def command(self, request: Request) -> Answer:
+    async def execute(self, request: Request) -> Answer:
         """Sends a request that expects an empty response. Raises Corrupt if there is a body, such as a login page."""
         return _require_empty_body(await self.ask(request))
 
@@ -91,7 +91,7 @@ class RequestExecutor:
         return await self.insist(lambda: self._send_signed(request))
 
     async def send(self, request: Request, body: AsyncIterator[Buffer]) -> Answer:
-        """Works like `command`, but sends a streaming body and does not retry."""
+        """Works like `execute`, but sends a streaming body and does not retry."""
         return _require_empty_body(await self._read(await self._send_signed(request, body)))
 
     async def pause(self, failures: int) -> None:
@@ -123,7 +123,7 @@ class RequestExecutor:
             response = await self._server.exchange(signed, body)
             _REQUESTS.add(method=request.method, status=response.status // 100 * 100)
             if response.status in _SUCCESS:
-                self._server.throttle.answered()
+                self._server.throttle.record_success()
                 return response
             refused = await self._read_error(response)
             if corrections == DETOURS_MAX or not await self._adapt_to_refusal(refused, keys):
@@ -139,33 +139,33 @@ class RequestExecutor:
     async def _adapt_to_refusal(self, refused: Refusal, keys: Keys) -> bool:
         """Returns whether to retry at once, because the region or the credentials have changed."""
         if refused.region and refused.region != self._place.region:
-            self._place = self._place.of_region(refused.region)
+            self._place = self._place.with_region(refused.region)
             return True
         return refused.error.code == "remote.keys_expired" and await self._credentials.renew(keys)
 
     async def _read_error(self, response: aiohttp.ClientResponse) -> Refusal:
-        headers = lower(response.headers)
+        headers = lowercase_headers(response.headers)
         try:
             body = await _body(response, DOCUMENT_BYTES_MAX, self._server.phase_seconds)
         except DwError:
             if response.status < 500:  # only the document tells what such a status means
                 raise
             body = b""
-        refused = refusal(response.status, headers, body)
+        refused = parse_error_response(response.status, headers, body)
         retry_after = parse_number(headers.get("retry-after", "")) or 0
-        self._server.throttle.failed(refused.error, self._server.clock.monotonic(), wanted_seconds=retry_after)
+        self._server.throttle.record_failure(refused.error, self._server.clock.monotonic(), wanted_seconds=retry_after)
         return refused
 
     async def _read(self, response: aiohttp.ClientResponse, phases: int = 1) -> Answer:
         """Reads a response. Raises an error that is embedded in a 200 response."""
         document = await _body(response, ANSWER_BYTES_MAX, phases * self._server.phase_seconds)
         if len(document) > ANSWER_BYTES_MAX:
-            raise malformed(f"it is larger than {ANSWER_BYTES_MAX} bytes")
-        error = refusal_within(document)
+            raise malformed_response(f"it is larger than {ANSWER_BYTES_MAX} bytes")
+        error = find_embedded_error(document)
         if error is not None:
-            self._server.throttle.failed(error, self._server.clock.monotonic())
+            self._server.throttle.record_failure(error, self._server.clock.monotonic())
             raise error
-        return Answer(headers=lower(response.headers), document=document)
+        return Answer(headers=lowercase_headers(response.headers), document=document)
 
 
 async def _body(response: aiohttp.ClientResponse, bytes_max: int, seconds: float) -> bytes:
@@ -179,7 +179,7 @@ async def _body(response: aiohttp.ClientResponse, bytes_max: int, seconds: float
                     note_progress()
                 body += piece
     except (aiohttp.ClientError, TimeoutError, OSError) as error:
-        raise translated(error) from error
+        raise translate_connection_error(error) from error
     finally:
         response.close()  # a connection whose answer was complete is back in the pool already
     return bytes(body)
@@ -192,5 +192,5 @@ async def _read_piece(response: aiohttp.ClientResponse) -> bytes:
 
 def _require_empty_body(answer: Answer) -> Answer:
     if answer.document.strip():
-        raise malformed("got a page instead of a confirmation")
+        raise malformed_response("got a page instead of a confirmation")
     return answer

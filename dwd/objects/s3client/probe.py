@@ -14,9 +14,9 @@ from enum import Enum, auto
 from typing import Protocol
 
 from dwd.base.errors import DwError
-from dwd.objects.s3client.core.answers import quoted
+from dwd.objects.s3client.core.answers import quote_etag
 from dwd.objects.s3client.core.features import PROBE_NAME, Feature, Features
-from dwd.objects.s3client.core.object_facts import object_of
+from dwd.objects.s3client.core.object_facts import parse_remote_object
 from dwd.objects.s3client.core.refusals import is_unsupported
 from dwd.objects.s3client.core.requests import Request, content_md5
 from dwd.objects.s3client.executor import RequestExecutor
@@ -95,15 +95,17 @@ class _Probe:
             _ = (
                 await self._read_etag()
             )  # raises if the key has lost all its rights, which says nothing about the server
-        if await self._attempt(_build_put(key, {"if-match": quoted(_OTHER_ETAG)})) is _Outcome.CONDITION_FAILED:
+        if await self._attempt(_build_put(key, {"if-match": quote_etag(_OTHER_ETAG)})) is _Outcome.CONDITION_FAILED:
             etag = await self._read_etag()
-            for feature, text in ((Feature.IF_MATCH, quoted(etag)), (Feature.IF_MATCH_UNQUOTED, etag)):
+            for feature, text in ((Feature.IF_MATCH, quote_etag(etag)), (Feature.IF_MATCH_UNQUOTED, etag)):
                 if await self._attempt(_build_put(key, {"if-match": text})) is _Outcome.DONE:
                     return features | {feature}
         return features
 
     async def _read_etag(self) -> str:
-        return object_of(self._key, (await self._executor.ask(Request(method="HEAD", key=self._key))).headers).etag
+        return parse_remote_object(
+            self._key, (await self._executor.ask(Request(method="HEAD", key=self._key))).headers
+        ).etag
 
     async def _attempt(self, request: Request) -> _Outcome:
         try:
@@ -120,18 +122,18 @@ class _Probe:
         return _Outcome.DONE
 
     async def _write(self, request: Request) -> None:
-        if version := (await self._executor.command(request)).headers.get("x-amz-version-id"):
+        if version := (await self._executor.execute(request)).headers.get("x-amz-version-id"):
             self._versions.append(version)
 
     async def _delete(self) -> None:
         """Deletes each version, or else the key. Retention or a missing permission may prevent both."""
         with suppress(DwError):
             for version in self._versions:
-                await self._executor.command(Request(method="DELETE", key=self._key, query=(("versionId", version),)))
+                await self._executor.execute(Request(method="DELETE", key=self._key, query=(("versionId", version),)))
             if self._versions:
                 return
         with suppress(DwError):
-            await self._executor.command(Request(method="DELETE", key=self._key))
+            await self._executor.execute(Request(method="DELETE", key=self._key))
 
 
 def _build_put(key: str, conditions: Mapping[str, str]) -> Request:

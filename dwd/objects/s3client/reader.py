@@ -13,7 +13,7 @@ from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3client.core.retry_policy import TRIES_MAX, should_retry
 from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.s3client.request_timer import PROGRESS_BYTES
-from dwd.objects.s3client.server import translated
+from dwd.objects.s3client.server import translate_connection_error
 from dwd.objects.s3protocol.checksums import Hasher, encode_digest, new_hasher
 from dwd.objects.values import Checksum
 from dwd.runtime.files import Buffer
@@ -77,7 +77,7 @@ class HttpReader:
                         yield piece
                     failure: DwError = Corrupt("remote.cut_off", f"the download of {self.info.key!r} ended early")
                 except (aiohttp.ClientError, TimeoutError, OSError) as error:
-                    failure = translated(error)
+                    failure = translate_connection_error(error)
                 if offset < self._wanted.end:
                     failures = await self._resume(offset, failures, failure)
             self._verify()

@@ -90,7 +90,7 @@ class Server:
     ) -> aiohttp.ClientResponse:
         """Sends the request, and returns the response with any status once its headers arrive.
 
-        The caller must close it or read it to the end. See `translated` for errors.
+        The caller must close it or read it to the end. See `translate_connection_error` for errors.
         """
         timer = RequestTimer(self.phase_seconds)
         try:
@@ -104,7 +104,7 @@ class Server:
                     trace_request_ctx={"restart": timer.restart},
                 )
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
-            raise translated(error) from error
+            raise translate_connection_error(error) from error
 
 
 async def _on_queued(_session: aiohttp.ClientSession, context: SimpleNamespace, _event: object) -> None:
@@ -142,7 +142,7 @@ def _open_socket(address: aiohttp.AddrInfoType) -> socket.socket:
     return sock
 
 
-def translated(error: Exception) -> DwError:
+def translate_connection_error(error: Exception) -> DwError:
     """Translates a connection failure. The result is Unavailable, unless a certificate or address was rejected."""
     if isinstance(error, aiohttp.ClientConnectorCertificateError | aiohttp.ClientConnectorSSLError):
         return DwError(
@@ -165,6 +165,6 @@ def translated(error: Exception) -> DwError:
     return Unavailable("remote.cut_off", f"the connection was lost: {str(error) or type(error).__name__}")
 
 
-def lower(headers: Mapping[str, str]) -> dict[str, str]:
+def lowercase_headers(headers: Mapping[str, str]) -> dict[str, str]:
     """Returns the headers with lower-case names."""
     return {name.lower(): value for name, value in headers.items()}

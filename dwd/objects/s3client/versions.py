@@ -10,7 +10,7 @@ from dwd.objects.s3client.core.answers import ListedVersion, read_history
 from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.core.requests import Request
 from dwd.objects.s3client.ports import RemoteBucket
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 
 class HttpVersions:
@@ -27,15 +27,15 @@ class HttpVersions:
         guard = LoopGuard(position)
         while True:
             answer = await self.bucket.executor.ask(Request(method="GET", query=(*query, *position)))
-            versions, position = await in_turns(read_history(answer.document))
+            versions, position = await run_in_steps(read_history(answer.document))
             yield [version for version in versions if version.key != after]
             if not position:
                 return
             guard.advance(position)
 
-    def at(self, version: ListedVersion) -> RemoteBucket:
+    def bucket_at_version(self, version: ListedVersion) -> RemoteBucket:
         """Returns a view of the bucket whose object requests address this version."""
-        return self.bucket.of_version(version.version)
+        return self.bucket.with_version(version.version)
 
     async def require_visible_locks(self, version: ListedVersion) -> None:
         """Raises PermissionDenied if the credentials may not read locks: HEAD and GET would silently omit them."""

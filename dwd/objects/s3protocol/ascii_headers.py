@@ -10,7 +10,7 @@ import re
 from functools import partial
 from urllib.parse import quote
 
-from dwd.objects.s3protocol.encoded_words import header_text
+from dwd.objects.s3protocol.encoded_words import encode_header_text
 
 _WITH_PARAMETERS = frozenset({"content-disposition", "content-type"})
 _PERCENT_ENCODED = frozenset(
@@ -29,7 +29,7 @@ def ascii_header(name: str, value: str) -> str:
         names = {parameter[2].lower() for parameter in _PARAMETER.finditer(value)}
         value = _PARAMETER.sub(partial(_encode_parameter, names), value)
     elif name.lower() not in _PERCENT_ENCODED:
-        return header_text(value)
+        return encode_header_text(value)
     return _NOT_ASCII.sub(lambda character: quote(character[0]), value)
 
 

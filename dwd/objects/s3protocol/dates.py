@@ -61,7 +61,7 @@ def parse_iso_date(text: str) -> int | None:
 
 
 @lru_cache(maxsize=256)
-def parse_basic(text: str) -> int | None:
+def parse_sigv4_date(text: str) -> int | None:
     """Parses a SigV4 date, such as "20091028T223200Z", into Unix seconds. Returns None if it is invalid."""
     if len(text) != 16 or text[8] != "T" or text[15] != "Z":
         return None
@@ -83,7 +83,7 @@ def parse_basic(text: str) -> int | None:
     return int(parsed.timestamp())
 
 
-def basic(unix_seconds: int) -> str:
+def format_sigv4_date(unix_seconds: int) -> str:
     """Formats a SigV4 date, such as "20091028T223200Z"."""
     utc = _to_datetime(unix_seconds)
     return f"{utc.year:04}{utc.month:02}{utc.day:02}T{utc.hour:02}{utc.minute:02}{utc.second:02}Z"

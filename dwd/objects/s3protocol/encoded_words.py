@@ -18,7 +18,7 @@ _WORD_BYTES = 45
 _WORD = re.compile(r"=\?(utf-8|us-ascii)\?([bq])\?([!->@-~]*)\?=", re.IGNORECASE)
 
 
-def header_text(text: str) -> str:
+def encode_header_text(text: str) -> str:
     """Encodes text for use in a header. ASCII text is unchanged."""
     if text.isascii():
         return text
@@ -34,8 +34,8 @@ def header_text(text: str) -> str:
     return " ".join(words)
 
 
-def plain_text(value: str) -> str:
-    """Decodes the output of `header_text`. A value that does not consist only of encoded words is unchanged."""
+def decode_header_text(value: str) -> str:
+    """Decodes the output of `encode_header_text`. A value that does not consist only of encoded words is unchanged."""
     if not value.startswith("=?"):
         return value
     parts = []

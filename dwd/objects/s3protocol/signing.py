@@ -80,7 +80,7 @@ def _prepare_hmac(key: bytes) -> tuple[hashlib._Hash, hashlib._Hash]:
     return hashlib.sha256(bytes(byte ^ 0x36 for byte in block)), hashlib.sha256(bytes(byte ^ 0x5C for byte in block))
 
 
-def version_2_refusal() -> InvalidArgument:
+def sigv2_error() -> InvalidArgument:
     """Returns the error for SigV2. Its first two sentences match AWS, because some clients then retry with SigV4."""
     return InvalidArgument(
         "s3.invalid_request",

@@ -44,7 +44,7 @@ def document(root: str, *content: str, namespace: bool = True) -> bytes:
     return f"{DECLARATION}{head}{''.join(content)}</{root}>".encode()
 
 
-def rows(made: Iterable[str]) -> Work[list[str]]:
+def collect_rows(made: Iterable[str]) -> Work[list[str]]:
     """Collects the rows into a list, yielding to the event loop periodically."""
     collected, size = [], 0
     for row in made:

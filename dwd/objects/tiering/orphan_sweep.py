@@ -89,7 +89,7 @@ class TierSweep:
         return True
 
     async def _sweep_page(self, scheme: str, pass_name: str, after: str) -> None:
-        names = await self._tiers.names(scheme, after)
+        names = await self._tiers.list_names(scheme, after)
         if not names or names[-1] <= after:
             if names:
                 _log.warning("remote listing does not continue: only the first page is swept", depot=scheme)

@@ -36,7 +36,7 @@ from dwd.objects.tiering.recent_keys import RecentKeys
 from dwd.objects.transfer.lookup import first_page
 from dwd.objects.transfer.remotes import Remotes
 from dwd.runtime.files import Buffer
-from dwd.runtime.silence import limit_silence
+from dwd.runtime.silence import limit_inactivity
 
 CALL_SECONDS_MAX = 20.0
 """Short enough that clients get an error before they time out, and that queued work can proceed."""
@@ -77,7 +77,7 @@ class RemoteTiers:
         bucket = (await self._meta.read(GetBucket(name=owner.bucket), deadline=deadline)).bucket
         sealed = await asyncio.to_thread(self._build_cipher(stored, owner, bucket).seal, [data])
         async with self._guard_write(tier, min(deadline, self._clock.monotonic() + CALL_SECONDS_MAX)):
-            await self._put(await self._open_bucket(tier), self.key(tier, stored.block.hex()), sealed)
+            await self._put(await self._open_bucket(tier), self.object_key(tier, stored.block.hex()), sealed)
 
     async def read(self, stored: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float) -> memoryview:
         """Reads and decrypts a range of a block."""
@@ -122,7 +122,7 @@ class RemoteTiers:
     async def remove(self, scheme: str, names: Sequence[str]) -> frozenset[str]:
         """Deletes up to 1,000 objects from the tier, and returns those that remain. Raises Unavailable AWAY."""
         tier = self.find(scheme)
-        keys = {self.key(tier, name): name for name in names}
+        keys = {self.object_key(tier, name): name for name in names}
         objects = [RemoteObject(key=key, size=0, etag="", modified_unix_ms=0) for key in keys]
         async with self._guard_write(tier, self._clock.monotonic() + CALL_SECONDS_MAX):
             try:
@@ -133,23 +133,23 @@ class RemoteTiers:
                 return frozenset()
         return frozenset(keys[entry.key] for entry in undeleted)
 
-    async def names(self, scheme: str, after: str) -> tuple[str, ...]:
+    async def list_names(self, scheme: str, after: str) -> tuple[str, ...]:
         """Lists a page of this cluster's objects after the name `after`. Raises Unavailable AWAY."""
         tier = self.find(scheme)
-        prefix = self.key(tier, "")
+        prefix = self.object_key(tier, "")
         async with self._guard_call(tier, self._clock.monotonic() + LIST_SECONDS_MAX):
             page = await first_page(await self._open_bucket(tier), prefix=prefix, after=prefix + after if after else "")
         return tuple(entry.key.removeprefix(prefix) for entry in page)
 
     async def check(self, depot: RemoteTier, *, deadline: float) -> None:
         """Raises unless blocks can be stored, read and deleted in the tier."""
-        bucket, key = await self._open_bucket(depot), self.key(depot, CHECKED)
+        bucket, key = await self._open_bucket(depot), self.object_key(depot, CHECKED)
         try:
             async with asyncio.timeout(deadline - self._clock.monotonic()):
                 await self._put(bucket, key, self._cluster.encode())
                 _ = await _read_range(bucket, key, ByteRange(start=0, end=1))
                 undeleted = await bucket.delete([RemoteObject(key=key, size=0, etag="", modified_unix_ms=0)])
-                await self._remotes.probe(depot.remote, depot.bucket, self.key(depot, ""))
+                await self._remotes.probe(depot.remote, depot.bucket, self.object_key(depot, ""))
         except TimeoutError:
             raise Unavailable(AWAY, f"remote {depot.remote} did not respond in time") from None
         if undeleted:
@@ -165,7 +165,7 @@ class RemoteTiers:
             tier = self._tiers[scheme] = parse_remote_tier(text)
         return tier
 
-    def key(self, depot: RemoteTier, name: str) -> str:
+    def object_key(self, depot: RemoteTier, name: str) -> str:
         """Returns the object key for a name. Clusters that share a tier do not see each other's objects."""
         return "/".join((*([depot.prefix] if depot.prefix else []), self._cluster, name))
 
@@ -175,7 +175,7 @@ class RemoteTiers:
     async def _read_encrypted(self, tier: RemoteTier, stored: StoredBlock, span: ByteRange) -> bytearray:
         """Reads a range of the encrypted block. Raises Corrupt LOST."""
         try:
-            return await _read_range(await self._open_bucket(tier), self.key(tier, stored.block.hex()), span)
+            return await _read_range(await self._open_bucket(tier), self.object_key(tier, stored.block.hex()), span)
         except DwError as error:
             if error.code not in _LOSS_CODES:
                 raise
@@ -217,7 +217,7 @@ class RemoteTiers:
     async def _guard_call(self, tier: RemoteTier, deadline: float) -> AsyncIterator[None]:
         """Makes every error of the remote retryable, except for a lost block. Bytes must move by `deadline`."""
         try:
-            async with limit_silence(SILENCE_SECONDS_MAX, first_seconds=deadline - self._clock.monotonic()):
+            async with limit_inactivity(SILENCE_SECONDS_MAX, first_seconds=deadline - self._clock.monotonic()):
                 yield
         except (DwError, TimeoutError) as error:
             if isinstance(error, DwError) and error.code == LOST:

@@ -91,7 +91,7 @@ class BucketOpener:
         whole = OwnBucket(self._objects, self.clock, bucket)
         return PrefixView(whole, root) if root else whole
 
-    async def versions(self, between: BucketPair) -> tuple[HttpVersions, OwnVersions]:
+    async def open_versions(self, between: BucketPair) -> tuple[HttpVersions, OwnVersions]:
         """Returns the source and the target of an import of versions."""
         if self._context is None:
             raise InvariantViolation("versions cannot be imported without the context of objects")

@@ -17,12 +17,12 @@ from dataclasses import replace
 
 from dwd.base.errors import Conflict, Corrupt, NotFound
 from dwd.base.units import GIB
-from dwd.objects.core.checksums import composite_etag, is_digest
+from dwd.objects.core.checksums import composite_etag, is_md5_etag
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.encryption import KmsOptions
 from dwd.objects.s3client.ports import MayDropTags, RemoteBucket, RemoteObject, RemoteReader
 from dwd.objects.transfer.core.comparison import copied_headers
-from dwd.objects.transfer.core.part_sizes import cut, etag_part_count, fits_part_count, own_part_bytes
+from dwd.objects.transfer.core.part_sizes import choose_part_bytes, etag_part_count, fits_part_count, split_into_parts
 from dwd.objects.transfer.core.progress import OpenUpload, upload_name
 from dwd.objects.values import Checksum, CompletedPart, ObjectHeaders, Precondition
 from dwd.runtime.files import Buffer
@@ -50,7 +50,7 @@ class MeteredBody:
 
     async def md5(self) -> bytes:
         info = self._reader.info
-        if self.length == info.size and info.etag_is_digest and is_digest(info.etag):
+        if self.length == info.size and info.etag_is_digest and is_md5_etag(info.etag):
             return bytes.fromhex(info.etag)
         return await self._reread()
 
@@ -102,9 +102,9 @@ class Copier:
                 wanted, part_bytes, precondition, keeps_etag=True
             ):
                 return
-        _ = await self._copy_parts(wanted, own_part_bytes(wanted.size), precondition, keeps_etag=False)
+        _ = await self._copy_parts(wanted, choose_part_bytes(wanted.size), precondition, keeps_etag=False)
 
-    async def give_up(self) -> None:
+    async def abort_uploads(self) -> None:
         """Aborts all incomplete uploads."""
         for pending in list(self._uploads.values()):
             await self._target.abort_upload(pending.key, pending.upload)
@@ -160,7 +160,7 @@ class Copier:
     ) -> bool:
         """Copies with a multipart upload. With `keeps_etag`, aborts and returns False if the ETag would differ."""
         upload, parts = await self._begin(wanted, part_bytes)
-        spans = cut(wanted.size, part_bytes)
+        spans = split_into_parts(wanted.size, part_bytes)
 
         async def copy_part(number: int) -> None:
             span = spans[number - 1]
@@ -214,7 +214,7 @@ class Copier:
 
         async def verify_part(pair: tuple[ByteRange, CompletedPart]) -> None:
             span, part = pair
-            if not is_digest(part.etag):
+            if not is_md5_etag(part.etag):
                 return  # nothing to compare with: the target encrypts with a key of its own
             if (await self._compute_md5(wanted, span, counted=True)).hex() != part.etag:
                 raise Corrupt("transfer.read_twice", f"two reads of {wanted.key!r} returned different data")

@@ -15,8 +15,8 @@ from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.objects.core.names import BUCKET_NAME, NEW_KEY
 from dwd.objects.transfer.bucket_pair import BucketOpener
 from dwd.objects.transfer.core.progress import decode
-from dwd.objects.transfer.import_job import COPY, COUNT, prove
-from dwd.objects.transfer.size_estimate import count_all, count_some
+from dwd.objects.transfer.import_job import COPY, COUNT, sweep_until_equal
+from dwd.objects.transfer.size_estimate import count_all, count_first_pages
 from dwd.objects.transfer.sweep import Sweep
 
 ARGUMENTS = frozenset({"from", "to", "rate"})
@@ -50,9 +50,9 @@ class CopyKind:
         self._places = places
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
-        spec = read_copy(arguments)
+        spec = parse_copy_spec(arguments)
         _ = await self._places.own(spec.target.bucket)
-        count = await count_some(await self._places.own(spec.source.bucket, spec.source.prefix), "")
+        count = await count_first_pages(await self._places.own(spec.source.bucket, spec.source.prefix), "")
         return JobPlan(
             steps=(COPY,) if count.whole else (COUNT, COPY),
             lines=(
@@ -66,7 +66,7 @@ class CopyKind:
         )
 
     async def run(self, job: RunningJob) -> None:
-        spec = read_copy(job.arguments)
+        spec = parse_copy_spec(job.arguments)
         if job.step_name == COUNT:
             await count_all(job, await self._places.own(spec.source.bucket, spec.source.prefix), "")
         else:
@@ -74,18 +74,18 @@ class CopyKind:
 
     async def verify(self, job: RunningJob) -> None:
         """Sweeps again until both sides match. Raises Conflict if some object could not be copied."""
-        spec = read_copy(job.arguments)
-        await prove(job, await self._sweep(job, spec), str(spec.target))
+        spec = parse_copy_spec(job.arguments)
+        await sweep_until_equal(job, await self._sweep(job, spec), str(spec.target))
 
     async def cancelled(self, job: RunningJob) -> None:
         """Aborts incomplete uploads, and keeps the objects that were copied."""
         if job.step_name == COUNT:
             return
         try:
-            sweep = await self._sweep(job, read_copy(job.arguments))
+            sweep = await self._sweep(job, parse_copy_spec(job.arguments))
         except NotFound:
             return
-        await sweep.give_up()
+        await sweep.abort_uploads()
 
     async def _sweep(self, job: RunningJob, spec: CopySpec) -> Sweep:
         return Sweep(
@@ -99,7 +99,7 @@ class CopyKind:
         )
 
 
-def read_copy(arguments: Mapping[str, str]) -> CopySpec:
+def parse_copy_spec(arguments: Mapping[str, str]) -> CopySpec:
     """Parses the job's arguments. Raises InvalidArgument, also if the locations overlap."""
     if not {"from", "to"} <= set(arguments) <= ARGUMENTS:
         raise InvalidArgument(

@@ -36,7 +36,7 @@ class VersionLister(Protocol[V_co]):
         ...
 
 
-async def next_keys(lister: VersionLister[V], *, prefix: str, after: str) -> dict[str, list[V]]:
+async def read_next_keys(lister: VersionLister[V], *, prefix: str, after: str) -> dict[str, list[V]]:
     """Returns the next keys with their versions, or none at the end. Lists stop at IMPORTED_VERSIONS_MAX + 1."""
     by_key: dict[str, list[V]] = {}
     async with aclosing(lister.pages(prefix=prefix, after=after, limit=LIST_PAGE_MAX)) as pages:
@@ -51,7 +51,7 @@ async def next_keys(lister: VersionLister[V], *, prefix: str, after: str) -> dic
     return by_key
 
 
-async def history(lister: VersionLister[V], key: str) -> list[V]:
+async def read_key_history(lister: VersionLister[V], key: str) -> list[V]:
     """Returns the versions of one key. Stops reading once there are more than IMPORTED_VERSIONS_MAX."""
     versions: list[V] = []
     async with aclosing(lister.pages(prefix=key, after="", limit=KEY_PAGE_VERSIONS)) as pages:
@@ -63,12 +63,14 @@ async def history(lister: VersionLister[V], key: str) -> list[V]:
     return versions
 
 
-async def histories(lister: VersionLister[V], keys: Collection[str], *, prefix: str, after: str) -> dict[str, list[V]]:
+async def read_key_histories(
+    lister: VersionLister[V], keys: Collection[str], *, prefix: str, after: str
+) -> dict[str, list[V]]:
     """Returns the versions of each key. Lists from `after`, and looks up the remaining keys one by one."""
     by_key: dict[str, list[V]] = {}
     covered, last, has_ended = after, max(keys, key=str.encode).encode(), False
     for _ in range(PAGES_MAX):
-        page = await next_keys(lister, prefix=prefix, after=covered)
+        page = await read_next_keys(lister, prefix=prefix, after=covered)
         by_key |= {key: versions for key, versions in page.items() if key in keys}
         covered, has_ended = next(reversed(page), covered), not page
         if has_ended or covered.encode() >= last:
@@ -76,7 +78,7 @@ async def histories(lister: VersionLister[V], keys: Collection[str], *, prefix: 
 
     async def look_up(key: str) -> None:
         was_listed = after.encode() < key.encode() and (has_ended or key.encode() <= covered.encode())
-        by_key[key] = [] if lister.is_ordered and was_listed else await history(lister, key)
+        by_key[key] = [] if lister.is_ordered and was_listed else await read_key_history(lister, key)
 
     await for_each_concurrent([key for key in keys if key not in by_key], look_up, at_once=ASKED_AT_ONCE)
     return by_key

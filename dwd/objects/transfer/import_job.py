@@ -21,7 +21,7 @@ from dwd.base.units import counted, format_bytes
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, read_flag, read_pair
 from dwd.objects.transfer.core.progress import SweepProgress, decode, encode
-from dwd.objects.transfer.size_estimate import count_all, count_all_versions, count_some, count_versions
+from dwd.objects.transfer.size_estimate import count_all, count_all_versions, count_first_pages, count_versions
 from dwd.objects.transfer.sweep import Sweep
 from dwd.objects.transfer.version_sweep import VersionOptions, VersionSweep
 
@@ -50,9 +50,9 @@ class ImportKind:
         if read_flag(arguments, IN_USE) and (deletes or not versions):
             raise InvalidArgument("transfer.arguments", f"{IN_USE} requires {VERSIONS}, and excludes {DELETE}")
         if versions:
-            count = await count_versions(*await self._places.versions(pair), pair.prefix)
+            count = await count_versions(*await self._places.open_versions(pair), pair.prefix)
         else:
-            count = await count_some(await self._places.there(pair), pair.prefix)
+            count = await count_first_pages(await self._places.there(pair), pair.prefix)
         replaced = "they differ" if replaces_newer else "they are older than the source"
         return JobPlan(
             steps=(COPY,) if count.whole else (COUNT, COPY),
@@ -73,7 +73,7 @@ class ImportKind:
         if job.step_name != COUNT:
             _ = await (await self._sweep(job, pair)).run()
         elif read_flag(job.arguments, VERSIONS):
-            await count_all_versions(job, (await self._places.versions(pair))[0], pair.prefix)
+            await count_all_versions(job, (await self._places.open_versions(pair))[0], pair.prefix)
         else:
             await count_all(job, await self._places.there(pair), pair.prefix)
 
@@ -83,7 +83,7 @@ class ImportKind:
         sweep = await self._sweep(job, pair, verifies=True)
         must_settle = read_flag(job.arguments, DELETE) or read_flag(job.arguments, IN_USE)
         try:
-            await prove(job, sweep, pair.here, must_settle=must_settle)
+            await sweep_until_equal(job, sweep, pair.here, must_settle=must_settle)
         except Conflict as error:
             if error.code != "transfer.incomplete" or not read_flag(job.arguments, BEST_EFFORT):
                 raise
@@ -98,7 +98,7 @@ class ImportKind:
             sweep = await self._sweep(job, pair)
         except NotFound:
             return
-        await sweep.give_up()
+        await sweep.abort_uploads()
 
     def _read(self, arguments: Mapping[str, str]) -> tuple[BucketPair, bool]:
         """Returns the two buckets, and whether newer objects are replaced too. Raises InvalidArgument."""
@@ -111,7 +111,7 @@ class ImportKind:
     async def _sweep(self, job: RunningJob, between: BucketPair, *, verifies: bool = False) -> Sweep:
         _, replaces_newer = self._read(job.arguments)
         if read_flag(job.arguments, VERSIONS):
-            deletes, sides = read_flag(job.arguments, DELETE), await self._places.versions(between)
+            deletes, sides = read_flag(job.arguments, DELETE), await self._places.open_versions(between)
             options = VersionOptions(
                 prefix=between.prefix,
                 replaces_newer=replaces_newer,
@@ -131,7 +131,7 @@ class ImportKind:
         )
 
 
-async def prove(job: RunningJob, sweep: Sweep, target: str, *, must_settle: bool = False) -> None:
+async def sweep_until_equal(job: RunningJob, sweep: Sweep, target: str, *, must_settle: bool = False) -> None:
     """Sweeps until nothing differs, and concludes the job. Raises Conflict when something could not be copied."""
     tally = await sweep.run()
     while tally.changed and tally.sweeps < SWEEPS_MAX - 1:

@@ -24,7 +24,7 @@ async def first_page(bucket: RemoteBucket, *, prefix: str, after: str) -> tuple[
     return ()
 
 
-async def matches(
+async def find_counterparts(
     bucket: RemoteBucket, wanted: Sequence[RemoteObject], *, prefix: str, after: str
 ) -> dict[str, RemoteObject]:
     """Returns, by key, the `wanted` objects that `bucket` has. Their keys begin with `prefix` and follow `after`.

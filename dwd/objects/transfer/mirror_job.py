@@ -27,9 +27,9 @@ from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.s3protocol.dates import iso_date
 from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, read_flag, read_pair
 from dwd.objects.transfer.core.progress import FailedObject, MirrorStatus, SweepProgress, decode_status, encode_status
-from dwd.objects.transfer.lookup import ASKED_AT_ONCE, first_page, matches
-from dwd.objects.transfer.size_estimate import count_some, count_versions
-from dwd.objects.transfer.sweep import Sweep, empty_source
+from dwd.objects.transfer.lookup import ASKED_AT_ONCE, find_counterparts, first_page
+from dwd.objects.transfer.size_estimate import count_first_pages, count_versions
+from dwd.objects.transfer.sweep import Sweep, empty_source_error
 from dwd.objects.transfer.version_sweep import VersionOptions, VersionSweep
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.observability import metrics
@@ -100,9 +100,9 @@ class MirrorKind:
         source, target = await self._open_buckets(spec)
         _ = await first_page(target, prefix=spec.between.prefix, after="")  # checks that it can be listed
         if spec.versions:
-            count = await count_versions(*await self._places.versions(spec.between), spec.between.prefix)
+            count = await count_versions(*await self._places.open_versions(spec.between), spec.between.prefix)
         else:
-            count = await count_some(source, spec.between.prefix)
+            count = await count_first_pages(source, spec.between.prefix)
         local, remote = f"bucket {spec.between.here}", spec.between.url
         source_name, target_name = (local, remote) if spec.outward else (remote, local)
         deletion_effect = "also deleted from the target" if spec.deletes else "kept in the target"
@@ -187,7 +187,7 @@ class MirrorKind:
         prefix, rate = spec.between.prefix, self._places.rate(spec.between.rate)
         if spec.versions:
             options = VersionOptions(prefix=prefix, replaces_newer=True, deletes=spec.deletes)
-            sides = await self._places.versions(spec.between)
+            sides = await self._places.open_versions(spec.between)
             return await VersionSweep(job, sides, status.tally, options, rate=rate, cursor=cursor, is_mirror=True).run()
         source, target = await self._open_buckets(spec)
         sweep = Sweep(
@@ -234,7 +234,7 @@ async def prune(
     after, guard = "", LoopGuard()
     while page := await first_page(target, prefix=prefix, after=after):
         guard.advance(page[-1].key)
-        in_source = await matches(source, page, prefix=prefix, after=after)
+        in_source = await find_counterparts(source, page, prefix=prefix, after=after)
         gone: list[RemoteObject] = []
 
         async def check_absent(obj: RemoteObject, gone: list[RemoteObject] = gone) -> None:
@@ -245,16 +245,16 @@ async def prune(
             except DwError as error:
                 if is_outage(error):
                     raise
-                tally = tally.with_troubles([FailedObject(key=obj.key, why=f"cannot look it up: {error.message}")])
+                tally = tally.with_failures([FailedObject(key=obj.key, why=f"cannot look it up: {error.message}")])
 
         await for_each_concurrent(
             (obj for obj in page if obj.key not in in_source), check_absent, at_once=ASKED_AT_ONCE
         )
         if gone:
             if not await first_page(source, prefix=prefix, after=""):
-                raise empty_source()
+                raise empty_source_error()
             failed = await target.delete(gone)
-            tally = tally.with_troubles(FailedObject(key=obj.key, why=f"cannot delete it: {obj.why}") for obj in failed)
+            tally = tally.with_failures(FailedObject(key=obj.key, why=f"cannot delete it: {obj.why}") for obj in failed)
             tally = replace(tally, deleted=tally.deleted + len(gone) - len(failed))
         after = page[-1].key
         await alive()

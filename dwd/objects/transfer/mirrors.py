@@ -20,7 +20,7 @@ class Mirror:
     following: MirrorStatus
 
 
-def mirrors(view: ControlView) -> Iterator[Mirror]:
+def list_mirrors(view: ControlView) -> Iterator[Mirror]:
     """Yields the active mirrors, oldest first."""
     for row in view.live_jobs():
         if row.kind == NAME:

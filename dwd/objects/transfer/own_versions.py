@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator, Mapping, Sequence
 from dataclasses import replace
 
 from dwd.base.errors import Conflict, InvalidArgument
-from dwd.base.strong_buckets import not_offered
+from dwd.base.strong_buckets import strong_unsupported_error
 from dwd.base.versions import CURRENT, NULL_VERSION, Lock, Versioning
 from dwd.meta.core.shard.commands import IMPORT_VERSION, DeleteObject, Imported
 from dwd.meta.core.shard.queries import ListVersions
@@ -16,7 +16,7 @@ from dwd.objects.at_rest import bucket_encryption
 from dwd.objects.context import Context, bucket_row, fresh_bucket, propose
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.names import NEW_KEY, NULL, version_name
-from dwd.objects.documents import require_known
+from dwd.objects.documents import require_control_version
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.ports import Objects
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteBucket
@@ -35,12 +35,12 @@ class OwnVersions:
         self._context, self._objects, self._name = context, objects, name
         self.bucket = OwnBucket(objects, context.clock, name)
 
-    async def require_fit(self, *, has_versions: bool, has_locks: bool) -> None:
+    async def require_compatible(self, *, has_versions: bool, has_locks: bool) -> None:
         """Raises InvalidArgument if the bucket cannot store the source's versions or locks."""
-        require_known(self._context, IMPORT_VERSION)
+        require_control_version(self._context, IMPORT_VERSION)
         row = await fresh_bucket(self._context, self._name, deadline=self._new_deadline())
-        if self._context.meta.view.pact(self._name):
-            raise not_offered(self._name, "importing versions")
+        if self._context.meta.view.strong_config(self._name):
+            raise strong_unsupported_error(self._name, "importing versions")
         if has_versions and row.versioning is Versioning.OFF:
             message = f"the source has versions, but bucket {self._name} keeps none"
             raise InvalidArgument("transfer.needs_versioning", message, hint="enable versioning on it")
@@ -65,7 +65,7 @@ class OwnVersions:
             await bucket_row(self._context, self._name, deadline=self._new_deadline())
         ).versioning is not Versioning.OFF
 
-    def at(self, copy: VersionCopy) -> RemoteBucket:
+    def bucket_at_version(self, copy: VersionCopy) -> RemoteBucket:
         """Returns a view of the bucket in which a write of the key becomes that version."""
         return _VersionSlot(self._context, self._objects, self._name, copy)
 
@@ -90,20 +90,20 @@ class OwnVersions:
             return replace(headers, tags=tags)
 
         target = self._context, TRANSFER, self._name, row.key
-        _ = await versions.describe(*target, change, version=own_id(row), deadline=self._new_deadline())
+        _ = await versions.update_headers(*target, change, version=local_version_id(row), deadline=self._new_deadline())
 
     async def set_lock(self, row: ObjectRow, retention: Lock | None, *, hold: bool | None) -> None:
         """Sets a version's retention and legal hold. None leaves a setting unchanged."""
         target = self._context, TRANSFER, self._name, row.key
         _ = await versions.lock_version(
-            *target, version=own_id(row), retention=retention, hold=hold, deadline=self._new_deadline()
+            *target, version=local_version_id(row), retention=retention, hold=hold, deadline=self._new_deadline()
         )
 
     async def delete(self, row: ObjectRow) -> None:
         """Deletes a version. Raises PermissionDenied objects.locked, and Conflict if a client has overwritten it."""
         target = self._context, TRANSFER, self._name, row.key
         _ = await versions.delete_version(
-            *target, own_id(row), expected_stamp=row.modified, deadline=self._new_deadline()
+            *target, local_version_id(row), expected_stamp=row.modified, deadline=self._new_deadline()
         )
 
     def _new_deadline(self) -> float:
@@ -164,5 +164,5 @@ def _build_import_info(copy: VersionCopy) -> Imported:
     return Imported(stamp=copy.origin.stamp, is_null=is_null, replaces=copy.there.modified if copy.there else 0)
 
 
-def own_id(row: ObjectRow) -> str:
+def local_version_id(row: ObjectRow) -> str:
     return version_name(NULL_VERSION if row.version == CURRENT else row.version)

@@ -41,7 +41,7 @@ class StoredFeatures:
         self._known = features
 
 
-def settings_of(topology: Topology, remote: str) -> dict[str, str]:
+def feature_settings(topology: Topology, remote: str) -> dict[str, str]:
     """Returns a remote's stored probe results by setting name."""
     return {row.name: row.value for row in topology.settings if row.name.startswith(_prefix(remote))}
 
@@ -49,7 +49,9 @@ def settings_of(topology: Topology, remote: str) -> dict[str, str]:
 def features_of(topology: Topology, row: RemoteRow) -> Features | None:
     """Returns what all probed buckets support, or None if none was probed since the remote was last set."""
     probed = [
-        features for text in settings_of(topology, row.name).values() if (features := _decode(text, row)) is not None
+        features
+        for text in feature_settings(topology, row.name).values()
+        if (features := _decode(text, row)) is not None
     ]
     return probed[0].intersection(*probed) if probed else None
 

@@ -20,7 +20,7 @@ from dwd.objects.s3client.core.requests import Keys, Request
 from dwd.objects.s3client.credentials import Credentials, HostCredentials
 from dwd.objects.s3client.server import Server
 from dwd.objects.transfer.remote_features import VERSION, StoredFeatures
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 ASK_SECONDS = 10.0
 
@@ -64,7 +64,7 @@ class Remotes:
     async def bucket_names(self, remote: str) -> list[str]:
         """Lists the remote's buckets. Raises NotFound and the server's errors."""
         answer = await (await self.bucket(remote, "")).executor.ask(Request(method="GET"))
-        return await in_turns(read_bucket_names(answer.document))
+        return await run_in_steps(read_bucket_names(answer.document))
 
     async def probe(self, remote: str, bucket: str, folder: str) -> None:
         """Finds out what a remote supports, unless that is known. It writes below `folder`."""

@@ -34,7 +34,7 @@ class Count:
         return f"{least}{counted(self.objects, self.noun, commas=True)}, {format_bytes(self.bytes)}"
 
 
-async def count_some(bucket: RemoteBucket, prefix: str) -> Count:
+async def count_first_pages(bucket: RemoteBucket, prefix: str) -> Count:
     """Counts at most PLANNED_PAGES_MAX pages."""
     count, pages_read = Count(), 0
     async with aclosing(bucket.pages(prefix=prefix)) as pages:
@@ -51,7 +51,7 @@ class _VersionCount(Count):
 
 
 async def count_versions(source: HttpVersions, target: OwnVersions, prefix: str) -> Count:
-    """Counts versions as `count_some` counts objects. Raises InvalidArgument if the target cannot store them."""
+    """Counts versions as `count_first_pages` counts objects. Raises InvalidArgument if the target cannot store them."""
     count = size = pages_read = 0
     has_versions, whole = False, True
     async with aclosing(source.pages(prefix=prefix, after="", limit=LIST_PAGE_MAX)) as pages:
@@ -60,7 +60,7 @@ async def count_versions(source: HttpVersions, target: OwnVersions, prefix: str)
                 break
             count, size, pages_read = count + len(page), size + sum(entry.size for entry in page), pages_read + 1
             has_versions |= any(entry.marker or entry.version != NULL for entry in page)
-    await target.require_fit(has_versions=has_versions, has_locks=await source.bucket.has_object_lock())
+    await target.require_compatible(has_versions=has_versions, has_locks=await source.bucket.has_object_lock())
     return _VersionCount(objects=count, bytes=size, whole=whole)
 
 

@@ -37,7 +37,7 @@ from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.transfer.copier import Copier
 from dwd.objects.transfer.core.comparison import SyncAction, compare_head, compare_listed, is_newer
 from dwd.objects.transfer.core.progress import KEPT_NEWER, FailedObject, OpenUpload, SweepProgress, encode
-from dwd.objects.transfer.lookup import first_page, matches
+from dwd.objects.transfer.lookup import find_counterparts, first_page
 from dwd.runtime.pacing import TokenBucket
 from dwd.runtime.request_window import RequestWindow
 
@@ -123,13 +123,13 @@ class Sweep:
     async def _end(self) -> SweepProgress:
         """Aborts the uploads of failed objects, unless this is a mirror, and returns the progress."""
         if self._uploads and not self._is_mirror:
-            await self.give_up()
+            await self.abort_uploads()
             self.tally = self.tally.with_uploads(())
         return self.tally
 
-    async def give_up(self) -> None:
+    async def abort_uploads(self) -> None:
         """Aborts all incomplete uploads."""
-        await self._copier.give_up()
+        await self._copier.abort_uploads()
 
     def _require_few_troubles(self) -> None:
         if self.tally.failed > TROUBLES_MAX:
@@ -163,7 +163,7 @@ class Sweep:
         present = [entry for entry in page if entry.key not in absent or entry.key in listed]
         self._told = tuple(self._uploads.values())
         self.tally = replace(
-            self.tally.with_troubles(failures).with_uploads(self._told),
+            self.tally.with_failures(failures).with_uploads(self._told),
             after=page[-1].key,
             objects=self.tally.objects + len(present),
             bytes=self.tally.bytes + sum(entry.size for entry in present),
@@ -176,7 +176,9 @@ class Sweep:
 
     async def _find_unstored(self, sent: Sequence[RemoteObject]) -> set[str]:
         """Returns the keys of the copies that are missing from the target or have the wrong size."""
-        listed = await matches(self._target, sent, prefix=self._prefix, after=self.tally.after) if sent else {}
+        listed = (
+            await find_counterparts(self._target, sent, prefix=self._prefix, after=self.tally.after) if sent else {}
+        )
         lost = set()
         for entry in sent:
             try:
@@ -203,7 +205,7 @@ class Sweep:
 
     async def _compare(self, page: Sequence[RemoteObject]) -> tuple[list[Due], list[RemoteObject]]:
         """Returns the pending copies, and the objects skipped because the target is newer."""
-        listed = await matches(self._target, page, prefix=self._prefix, after=self.tally.after)
+        listed = await find_counterparts(self._target, page, prefix=self._prefix, after=self.tally.after)
         due: list[Due] = []
         skipped: list[RemoteObject] = []
         for source in page:
@@ -291,7 +293,7 @@ class Sweep:
         await self._job.report(done=done, cursor=self._cursor(self.tally.with_uploads(uploads)), flush=True)
 
 
-def empty_source() -> SafetyRefused:
+def empty_source_error() -> SafetyRefused:
     return SafetyRefused(
         "transfer.empty_source",
         "the source is empty, so nothing is deleted from the target",

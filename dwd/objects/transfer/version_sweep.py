@@ -21,7 +21,7 @@ from dwd.meta.core.shard.read_objects import IMPORTED_VERSIONS_MAX
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.context import object_info
-from dwd.objects.core.headers import decode_more, origin_of
+from dwd.objects.core.headers import decode_if_extended, origin_of
 from dwd.objects.s3client.core.answers import ListedVersion
 from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.ports import RemoteObject
@@ -30,10 +30,10 @@ from dwd.objects.transfer.copier import Copier
 from dwd.objects.transfer.core.comparison import is_newer
 from dwd.objects.transfer.core.progress import KEPT_NEWER, FailedObject, SweepProgress, encode
 from dwd.objects.transfer.core.version_plan import VersionCopy, deleted_at_source, plan_key
-from dwd.objects.transfer.histories import histories, history, next_keys
+from dwd.objects.transfer.histories import read_key_histories, read_key_history, read_next_keys
 from dwd.objects.transfer.own_bucket import remote_object
-from dwd.objects.transfer.own_versions import OwnVersions, own_id
-from dwd.objects.transfer.sweep import SMALL_BYTES_MAX, Sweep, empty_source
+from dwd.objects.transfer.own_versions import OwnVersions, local_version_id
+from dwd.objects.transfer.sweep import SMALL_BYTES_MAX, Sweep, empty_source_error
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.pacing import TokenBucket
 
@@ -85,8 +85,8 @@ class VersionSweep(Sweep):
     async def run(self) -> SweepProgress:
         self._reported.clear()
         guard, must_see_locks = LoopGuard(self.tally.after), await self._remote.bucket.has_object_lock()
-        await self._own.require_fit(has_versions=False, has_locks=must_see_locks)
-        while page := await next_keys(self._remote, prefix=self._options.prefix, after=self.tally.after):
+        await self._own.require_compatible(has_versions=False, has_locks=must_see_locks)
+        while page := await read_next_keys(self._remote, prefix=self._options.prefix, after=self.tally.after):
             guard.advance(next(reversed(page)))
             if must_see_locks and (first := next((v for each in page.values() for v in each if not v.marker), None)):
                 await self._remote.require_visible_locks(first)
@@ -99,7 +99,7 @@ class VersionSweep(Sweep):
 
     async def _copy_page(self, page: dict[str, list[ListedVersion]]) -> None:
         self._compared_ms = self._own.unix_ms()
-        local = await histories(self._own, page, prefix=self._options.prefix, after=self.tally.after)
+        local = await read_key_histories(self._own, page, prefix=self._options.prefix, after=self.tally.after)
         plans = [
             plan_key(rows, local[key]) for key, rows in page.items() if self._check_version_count(key, rows, local[key])
         ]
@@ -194,7 +194,7 @@ class VersionSweep(Sweep):
         if copy.source.marker:
             await self._own.put_marker(copy)
             return True
-        buckets = self._remote.at(copy.source), self._own.at(copy)
+        buckets = self._remote.bucket_at_version(copy.source), self._own.bucket_at_version(copy)
         copier = Copier(
             *buckets, passing=self._count_and_throttle, uploads=self._uploads, version=f"{copy.origin.stamp:x}"
         )
@@ -209,15 +209,18 @@ class VersionSweep(Sweep):
 
     async def _require_gone(self, version: ListedVersion) -> None:
         """Raises Conflict if the source still lists a version that it does not serve."""
-        if version in await history(self._remote, version.key):
+        if version in await read_key_history(self._remote, version.key):
             raise Conflict("transfer.listed_only", "it is listed, but the server does not return it")
 
     async def _update_metadata(self, copy: VersionCopy) -> bool:
-        row, source = copy.there, await self._remote.at(copy.source).find(copy.source.key)
+        row, source = copy.there, await self._remote.bucket_at_version(copy.source).find(copy.source.key)
         if row is None or source is None:
             await self._require_gone(copy.source)
             return True
-        lock, has_other_tags = source.headers.lock or UNLOCKED, decode_more(row.headers).tags != source.headers.tags
+        lock, has_other_tags = (
+            source.headers.lock or UNLOCKED,
+            decode_if_extended(row.headers).tags != source.headers.tags,
+        )
         if has_other_tags and not self._options.in_use:
             await self._own.set_tags(row, source.headers.tags)
         retention = replace(lock, hold=False)
@@ -233,12 +236,12 @@ class VersionSweep(Sweep):
     async def _prune(self) -> None:
         """Deletes imported versions that the source no longer has. Raises SafetyRefused transfer.empty_source."""
         after, prefix = "", self._options.prefix
-        while page := await next_keys(self._own, prefix=prefix, after=after):
-            source = await histories(self._remote, page, prefix=prefix, after=after)
+        while page := await read_next_keys(self._own, prefix=prefix, after=after):
+            source = await read_key_histories(self._remote, page, prefix=prefix, after=after)
             whole = (key for key in page if len(source[key]) <= IMPORTED_VERSIONS_MAX)
             gone = [rows for key in whole if (rows := deleted_at_source(source[key], page[key]))]
-            if gone and not await next_keys(self._remote, prefix=prefix, after=""):
-                raise empty_source()
+            if gone and not await read_next_keys(self._remote, prefix=prefix, after=""):
+                raise empty_source_error()
             if self._options.verifies:
                 own = (row for rows in page.values() for row in rows if _is_native(row))
                 own = (row for row in own if (row.key, row.modified) not in self._reported)
@@ -252,13 +255,15 @@ class VersionSweep(Sweep):
 
         async def delete(row: ObjectRow) -> bool:
             origin = None if row.marker else origin_of(row.headers, row.modified)
-            if origin and await self._remote.bucket.of_version(origin.version).find(row.key):
+            if origin and await self._remote.bucket.with_version(origin.version).find(row.key):
                 raise Conflict("transfer.unlisted", "still serves it")  # as MinIO does with a/b once there is an a
             await self._own.delete(row)
             return True
 
         for index, row in enumerate(rows):
-            if isinstance(outcome := await self._attempt(row.key, partial(delete, row), own_id(row)), FailedObject):
+            if isinstance(
+                outcome := await self._attempt(row.key, partial(delete, row), local_version_id(row)), FailedObject
+            ):
                 self._failures.append(_build_failure(row, f"the source no longer lists it, but {outcome.why}"))
                 self._failures += [
                     _build_failure(later, "an older version could not be deleted") for later in rows[index + 1 :]
@@ -269,7 +274,7 @@ class VersionSweep(Sweep):
     def _flush_failures(self, *, counted: int = 0) -> SweepProgress:
         """Returns the progress with pending failures added. `counted` of them are already in `kept` or `changed`."""
         troubles, self._failures = self._failures, []
-        return replace(self.tally.with_troubles(troubles), refused=self.tally.refused + len(troubles) - counted)
+        return replace(self.tally.with_failures(troubles), refused=self.tally.refused + len(troubles) - counted)
 
 
 def _is_native(row: ObjectRow | None) -> bool:
@@ -283,7 +288,7 @@ def _is_later(row: ObjectRow, copy: VersionCopy) -> bool:
 
 def _build_failure(row: ObjectRow, why: str) -> FailedObject:
     origin = origin_of(row.headers, row.modified)
-    return FailedObject(key=row.key, why=f"version {origin.version if origin else own_id(row)}: {why}")
+    return FailedObject(key=row.key, why=f"version {origin.version if origin else local_version_id(row)}: {why}")
 
 
 def _to_object(version: ListedVersion) -> RemoteObject:

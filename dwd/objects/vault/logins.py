@@ -95,7 +95,7 @@ class SharedLogins:
     async def remove_unused(self, used: Iterable[Transit]) -> None:
         """Forgets the tokens of roles that are not in `used`. Those tokens then expire."""
         names = set(map(_name_role, used))
-        for record in self._records.known(self._meta.view):
+        for record in self._records.read_local(self._meta.view):
             changed_unix_ms = max(
                 record.value.claimed_unix_ms, record.value.issued_unix_ms, record.value.refused_unix_ms
             )
@@ -157,7 +157,7 @@ class SharedLogins:
         try:
             return await self._records.find(name)
         except DwError:
-            for record in self._records.known(self._meta.view, name):
+            for record in self._records.read_local(self._meta.view, name):
                 if record.revision > seen_revision:
                     return record
             raise

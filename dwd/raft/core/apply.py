@@ -11,15 +11,15 @@ APPLY_ENTRIES_MAX = 4096
 """The most entries in one batch for the state machine."""
 
 
-def may_hand_out(state: State) -> bool:
+def has_entries_to_apply(state: State) -> bool:
     """Returns whether committed, locally durable entries are waiting, and the state machine keeps up."""
     ready = min(state.commit, state.log.stable)
     return state.handed < ready and state.handed_bytes < state.options.apply_bytes_max
 
 
-def hand_out(state: State) -> tuple[Entry, ...]:
+def take_entries_to_apply(state: State) -> tuple[Entry, ...]:
     """Returns the next committed entries to apply. Only locally durable entries are ever applied."""
-    if not may_hand_out(state):
+    if not has_entries_to_apply(state):
         return ()
     ready = min(state.commit, state.log.stable)
     entries, size = state.log.slice(
@@ -34,7 +34,7 @@ def hand_out(state: State) -> tuple[Entry, ...]:
     return entries
 
 
-def applied(state: State, index: LogIndex) -> None:
+def record_applied(state: State, index: LogIndex) -> None:
     """Notes that the state machine has reached `index`, and frees the entries that it no longer needs."""
     if index > state.handed:
         raise InvariantViolation("applied an entry that was never handed out", index=index, handed=state.handed)
@@ -48,5 +48,5 @@ def applied(state: State, index: LogIndex) -> None:
         state.handed_bytes -= size
         done += 1
     del state.handed_sizes[:done]
-    state.configurations.settle(min(index, state.commit))
+    state.configurations.discard_superseded(min(index, state.commit))
     state.log.evict(index, state.options.cache_bytes_max)

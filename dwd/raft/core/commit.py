@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dwd.raft.core import configure, read, thrift, transfer
 from dwd.raft.core.log_view import total_bytes
-from dwd.raft.core.quorum import jointly_agreed
+from dwd.raft.core.quorum import compute_quorum_index
 from dwd.raft.core.state import State
 from dwd.raft.core.types import Role
 
@@ -18,7 +18,7 @@ def advance_commit(state: State) -> None:
     if state.commit == state.log.last_index or state.role is not Role.LEADER:
         return
     progress, own = state.progress, state.replica
-    agreed = jointly_agreed(
+    agreed = compute_quorum_index(
         state.configurations.halves, lambda voter: state.log.stable if voter == own else progress[voter].match
     )
     if agreed <= state.commit or state.log.term_of(agreed) != state.term:
@@ -28,7 +28,7 @@ def advance_commit(state: State) -> None:
     newly_committed = state.log.cached_from(previous_commit + 1)[: agreed - previous_commit]
     state.uncommitted_bytes -= total_bytes(newly_committed)
     state.feed = True
-    thrift.committed(state)
+    thrift.mark_delayed_voters(state)
     if first_commit_in_term:
         read.begin_round(state)
     if state.configurations.index <= agreed:

@@ -38,7 +38,7 @@ class Configurations:
         )
         self.members: frozenset[ReplicaId] = frozenset(m.replica for m in self.current.members)
 
-    def note(self, entries: Iterable[Entry]) -> None:
+    def record_appended(self, entries: Iterable[Entry]) -> None:
         """Records the configurations among newly appended entries."""
         for entry in entries:
             if entry.kind is EntryKind.CONFIGURATION:
@@ -55,7 +55,7 @@ class Configurations:
             self._history.pop()
         self._refresh()
 
-    def candidate(self, replica: ReplicaId, commit: int) -> Member | None:
+    def find_candidate(self, replica: ReplicaId, commit: int) -> Member | None:
         """Returns the member record of `replica` if it is in any voter set and may therefore campaign.
 
         Until the current configuration is committed, voters of the previous one may also campaign. A leader that
@@ -67,13 +67,13 @@ class Configurations:
                 return configuration.find(replica)
         return None
 
-    def settle(self, commit: int) -> None:
+    def discard_superseded(self, commit: int) -> None:
         """Discards configurations older than the newest committed one, since no rollback can restore them."""
         while len(self._history) > 1 and self._history[1][0] <= commit:
             del self._history[0]
 
     def between(self, after: int, upto: int) -> tuple[tuple[LogIndex, Configuration], ...]:
-        """Returns the configurations set by entries in (after, upto], except those that `settle` discarded."""
+        """Returns the configurations set by entries in (after, upto], except those that `discard_superseded` discarded."""
         return tuple(record for record in self._history if after < record[0] <= upto)
 
     def reset(self, index: LogIndex, configuration: Configuration) -> None:

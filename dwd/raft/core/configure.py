@@ -27,7 +27,7 @@ from dwd.raft.core.configuration_codec import MEMBERS_MAX, MEMBERS_WITHOUT_RELAY
 from dwd.raft.core.configurations import halves_of
 from dwd.raft.core.effects import Accepted
 from dwd.raft.core.log_view import entry_bytes
-from dwd.raft.core.propose import refuse, take, why_not_now
+from dwd.raft.core.propose import append_as_leader, find_proposal_error, refuse
 from dwd.raft.core.quorum import holds_majority
 from dwd.raft.core.state import State
 from dwd.raft.core.status import ProgressState
@@ -62,7 +62,7 @@ def propose_configuration(
 
 def leave_joint(state: State) -> None:
     """Appends the final configuration after the joint one is committed."""
-    _append(state, left(state.configuration), state.log.last_stamp + 1)
+    _append(state, finalize_joint(state.configuration), state.log.last_stamp + 1)
 
 
 def _append(state: State, configuration: Configuration, stamp: int) -> Entry:
@@ -74,27 +74,27 @@ def _append(state: State, configuration: Configuration, stamp: int) -> Entry:
         stamp=Stamp(stamp),
         payload=encode_configuration(configuration),
     )
-    take(state, [entry], entry_bytes(entry))
-    relay.arrange(state)
+    append_as_leader(state, [entry], entry_bytes(entry))
+    relay.update_targets(state)
     return entry
 
 
 def _validate_change(state: State, change: ConfigurationChange | JointChange) -> Configuration:
     """Returns the configuration to append for `change`. Raises DwError if the change is invalid or not possible now."""
     if state.role is not Role.LEADER:
-        raise state.not_leader()
+        raise state.make_not_leader_error()
     if state.commit < state.term_start:
         raise Busy("raft.leader_new", "the leader has not committed an entry in its term yet", hint="try again")
-    obstacle = why_not_now(state)
+    obstacle = find_proposal_error(state)
     if obstacle is not None:
         raise obstacle
     if state.configurations.index > state.commit or state.configuration.is_joint:
         raise Conflict("raft.change_in_flight", "another configuration change is in progress", hint="try again")
     changes = change.changes if isinstance(change, JointChange) else (change,)
-    target = changed(
+    target = apply_member_changes(
         state.configuration, changes, leader=state.replica, caught_up=lambda replica: is_caught_up(state, replica)
     )
-    configuration = between(state.configuration, target)
+    configuration = plan_next_configuration(state.configuration, target)
     if not state.may_relay and len(configuration.members) > MEMBERS_WITHOUT_RELAYS_MAX:
         raise SafetyRefused(
             "raft.members_full",
@@ -122,22 +122,28 @@ def _guard_quorum(state: State, configuration: Configuration) -> None:
 
 def _is_alive(state: State, replica: ReplicaId) -> bool:
     progress = state.progress.get(replica)
-    return relay.reported(state, replica) is not None if progress is None else progress.answers(state.options)
+    return (
+        relay.get_reported_match(state, replica) is not None
+        if progress is None
+        else progress.is_responsive(state.options)
+    )
 
 
 def is_caught_up(state: State, replica: ReplicaId) -> bool:
     """Returns whether a learner is current enough to be promoted without delaying commits (thesis 4.2.1)."""
     progress = state.progress.get(replica)
     if progress is None:
-        match = relay.reported(state, replica)
+        match = relay.get_reported_match(state, replica)
     else:
         match = (
-            progress.match if progress.answers(state.options) and progress.state is ProgressState.REPLICATE else None
+            progress.match
+            if progress.is_responsive(state.options) and progress.state is ProgressState.REPLICATE
+            else None
         )
     return match is not None and match + state.options.caught_up_entries >= state.commit and match >= state.term_start
 
 
-def between(old: Configuration, new: Configuration) -> Configuration:
+def plan_next_configuration(old: Configuration, new: Configuration) -> Configuration:
     """Returns the next configuration on the way from `old` to `new`. It is joint if more than one voter changes."""
     before, after = _get_voter_ids(old), _get_voter_ids(new)
     if len(before ^ after) <= 1:
@@ -151,7 +157,7 @@ def between(old: Configuration, new: Configuration) -> Configuration:
     )
 
 
-def left(joint: Configuration) -> Configuration:
+def finalize_joint(joint: Configuration) -> Configuration:
     """Returns the configuration that results from leaving `joint`."""
     members = tuple(m for m in joint.members if m.replica not in joint.leaving)
     return replace(joint, members=members, outgoing=(), leaving=())
@@ -161,7 +167,7 @@ def _get_voter_ids(configuration: Configuration) -> set[ReplicaId]:
     return {member.replica for member in configuration.voters()}
 
 
-def changed(
+def apply_member_changes(
     present: Configuration,
     changes: Iterable[ConfigurationChange],
     *,
@@ -210,7 +216,7 @@ def _apply_change(
 
 
 def _admit_member(present: Configuration, member: Member, role: MemberRole) -> Member:
-    if present.find(member.replica) is not None or present.on_node(member.node) is not None:
+    if present.find(member.replica) is not None or present.find_on_node(member.node) is not None:
         raise AlreadyExists("raft.member_exists", "this node or replica is already a member")
     return _make_member(member, role)
 
@@ -251,7 +257,7 @@ def _demote(present: Configuration, replica: ReplicaId) -> list[Member]:
 
 def _replace_lost(present: Configuration, member: Member, leader: ReplicaId) -> list[Member]:
     """Replaces a lost replica with a learner. A witness has no data to catch up on, so its replacement is a witness."""
-    lost = present.on_node(member.node)
+    lost = present.find_on_node(member.node)
     if lost is None:
         raise NotFound("raft.no_member", "this node has no replica of the group")
     if present.find(member.replica) is not None:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dwd.base.ids import LogIndex
 from dwd.raft.core import relay
 from dwd.raft.core.configure import is_caught_up
-from dwd.raft.core.held_index import held_index
+from dwd.raft.core.held_index import compute_discardable_index
 from dwd.raft.core.state import State
 from dwd.raft.core.status import NodeStatus, PeerStatus, ProgressState
 from dwd.raft.core.types import NO_REPLICA, ZERO_INDEX, Role
@@ -20,7 +20,7 @@ def describe(state: State) -> NodeStatus:
             state=progress.state,
             match=progress.match,
             next=progress.next,
-            answers=progress.answers(state.options),
+            answers=progress.is_responsive(state.options),
             caught_up=is_caught_up(state, replica),
             reluctant=progress.reluctant,
         )
@@ -45,7 +45,7 @@ def describe(state: State) -> NodeStatus:
         tail_doubt=state.doubt is not None,
         uncommitted_bytes=state.uncommitted_bytes if state.role is Role.LEADER else 0,
         witness=state.witness,
-        held=held_index(state) if state.role is Role.LEADER else state.held,
+        held=compute_discardable_index(state) if state.role is Role.LEADER else state.held,
         transferring=NO_REPLICA if state.transfer is None else state.transfer.target,
         peers=(*peers, *_describe_relayed_peers(state)) if state.role is Role.LEADER else (),
     )
@@ -59,7 +59,7 @@ def follower_lag(state: State) -> int:
 def _describe_relayed_peers(state: State) -> Iterator[PeerStatus]:
     for replica, distant in state.tree.distant.items() if state.tree else ():
         if replica not in state.progress:
-            match, answers = distant.match or ZERO_INDEX, relay.reported(state, replica) is not None
+            match, answers = distant.match or ZERO_INDEX, relay.get_reported_match(state, replica) is not None
             yield PeerStatus(
                 replica=replica,
                 state=ProgressState.REPLICATE if answers else ProgressState.PROBE,

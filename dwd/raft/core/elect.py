@@ -27,7 +27,7 @@ def may_campaign(state: State) -> bool:
     """
     if not state.may_lead:
         return False
-    member = state.configurations.candidate(state.replica, state.commit)
+    member = state.configurations.find_candidate(state.replica, state.commit)
     if member is None or state.timers.quiet > 0:
         return False
     return state.needed if state.witness or member.role is MemberRole.WITNESS or member.priority == 0 else True
@@ -74,14 +74,14 @@ def become_follower(state: State, term: Term, leader: ReplicaId) -> None:
         state.set_term(term, NO_REPLICA)
         state.verified = state.commit
         state.held = ZERO_INDEX
-        unverified_tail.term_changed(state)
+        unverified_tail.reset_confirmation(state)
     state.role = Role.FOLLOWER
     state.votes = {}
     if leader != NO_REPLICA:
         state.timers.hurry = 0
         state.needed = False
     if leader != state.leader:
-        read.leader_changed(state)
+        read.fail_forwarded_reads(state)
     state.leader = leader
     reset_election_timer(state)
 
@@ -96,7 +96,7 @@ def report_unreachable(state: State, replica: ReplicaId) -> None:
     if state.role is Role.LEADER:
         if replica in state.leader_reads.quickest:
             state.leader_reads.quickest.remove(replica)
-            thrift.race(state)
+            thrift.stop_delaying(state)
             read.widen_round(state)
     elif replica == state.leader and not state.options.lease_reads:
         _handle_lost_leader(state)
@@ -106,11 +106,11 @@ def _handle_lost_leader(state: State) -> None:
     """Forgets a dead or partitioned leader, so this replica can campaign and vote before the election timeout."""
     state.timers.gone = state.leader
     state.leader = NO_REPLICA
-    read.leader_changed(state)
-    hurry(state)
+    read.fail_forwarded_reads(state)
+    campaign_early(state)
 
 
-def hurry(state: State) -> None:
+def campaign_early(state: State) -> None:
     """Campaigns without waiting for the election timeout, because the group is known to have no leader."""
     state.timers.hurry = state.options.election_ticks_min
     state.timers.election = 0
@@ -129,7 +129,7 @@ def allow_leading(state: State, *, allowed: bool) -> None:
 def forget_leader(state: State) -> None:
     """Clears a leader that has been silent for too long, on a replica that cannot campaign."""
     state.leader = NO_REPLICA
-    read.leader_changed(state)
+    read.fail_forwarded_reads(state)
     reset_election_timer(state)
 
 
@@ -138,23 +138,23 @@ def campaign(state: State) -> None:
     state.role = Role.PRE_CANDIDATE
     if state.leader != NO_REPLICA:
         state.leader = NO_REPLICA
-        read.leader_changed(state)
+        read.fail_forwarded_reads(state)
     reset_election_timer(state)
     _request_votes(state, Term(state.term + 1), pre=True)
     count_votes(state)
 
 
-def stand(state: State, *, transfer: bool = False) -> None:
+def start_election(state: State, *, transfer: bool = False) -> None:
     """Starts an election in a new term (5.2). `transfer` means that the leader requested it.
 
     The candidate's own vote counts once it is durable (`gather.persisted`).
     """
     if state.leader != NO_REPLICA:
         state.leader = NO_REPLICA
-        read.leader_changed(state)
+        read.fail_forwarded_reads(state)
     state.set_term(Term(state.term + 1), state.replica)
     state.verified = state.commit
-    unverified_tail.term_changed(state)
+    unverified_tail.reset_confirmation(state)
     state.role = Role.CANDIDATE
     reset_election_timer(state)
     _request_votes(state, state.term, pre=False, transfer=transfer)
@@ -189,7 +189,7 @@ def count_votes(state: State) -> None:
     halves = state.configurations.halves
     if all(_is_won(state, half) for half in halves):
         if state.role is Role.PRE_CANDIDATE:
-            stand(state)
+            start_election(state)
         else:
             become_leader(state)
     elif any(_is_lost(state, half) for half in halves):
@@ -220,10 +220,10 @@ def become_leader(state: State) -> None:
     state.sworn = frozenset(vote.source for vote in state.votes.values() if vote.granted and vote.doubtful)
     state.role, state.leader, state.votes = Role.LEADER, state.replica, {}
     state.timers.hurry = state.timers.election = state.timers.heartbeat = 0
-    read.leader_changed(state)
-    unverified_tail.settle(state)
+    read.fail_forwarded_reads(state)
+    unverified_tail.mark_verified(state)
     next_index = LogIndex(state.log.last_index + 1)
-    relay.arrange(state)
+    relay.update_targets(state)
     state.leader_reads = LeaderReads()
     state.transfer_rest = state.options.election_ticks_min
     state.needed = False

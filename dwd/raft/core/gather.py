@@ -6,13 +6,13 @@ from typing import TypeVar
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex, Term
-from dwd.raft.core.apply import hand_out, may_hand_out
+from dwd.raft.core.apply import has_entries_to_apply, take_entries_to_apply
 from dwd.raft.core.commit import advance_commit
 from dwd.raft.core.effects import Dropped, Effects, SoftState
 from dwd.raft.core.messages import Message, VoteReply
 from dwd.raft.core.outbox import Outbox, PendingWrite
 from dwd.raft.core.receive_vote_reply import receive_vote_reply
-from dwd.raft.core.replicate import feed_peers
+from dwd.raft.core.replicate import replicate_to_peers
 from dwd.raft.core.state import State
 from dwd.raft.core.types import HardState, WriteId
 
@@ -27,7 +27,7 @@ def has_effects(state: State) -> bool:
         state.feed
         or state.log.unwritten <= state.log.last_index
         or not state.outbox.is_empty()
-        or may_hand_out(state)
+        or has_entries_to_apply(state)
         or _get_changed_soft_state(state) is not None
     )
 
@@ -42,7 +42,7 @@ def _get_changed_soft_state(state: State) -> SoftState | None:
 
 def take_effects(state: State) -> Effects:
     if state.feed:
-        feed_peers(state)
+        replicate_to_peers(state)
     outbox = state.outbox
     outbox.last_write = WriteId(outbox.last_write + 1)
     soft_state = _get_changed_soft_state(state)
@@ -55,7 +55,7 @@ def take_effects(state: State) -> Effects:
         snapshot=outbox.snapshot,
         messages_now=_drain(outbox.now),
         messages_durable=_drain(outbox.durable),
-        committed=hand_out(state),
+        committed=take_entries_to_apply(state),
         accepted=_drain(outbox.accepted),
         refused=_drain(outbox.refused),
         reads=_drain(outbox.reads),
@@ -101,7 +101,7 @@ def _take_hard_state(state: State, *, has_entries: bool) -> HardState | None:
     return state.hard_state()
 
 
-def persisted(state: State, write: WriteId) -> None:
+def record_persisted(state: State, write: WriteId) -> None:
     """Marks all effects up to `write` as durable.
 
     Vote messages that waited for these writes are sent after the hard state is written a second time.

@@ -10,7 +10,7 @@ from dwd.raft.core.quorum import Half, majority
 from dwd.raft.core.state import State
 
 
-def held_index(state: State) -> LogIndex:
+def compute_discardable_index(state: State) -> LogIndex:
     """Returns the highest index that f + 1 data voters have stored. Only the leader can compute it."""
     return min(_compute_held_index(state, half) for half in state.configurations.halves)
 

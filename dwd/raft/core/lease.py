@@ -19,7 +19,7 @@ laptop). Prefer ReadIndex, which needs no clock.
 
 from __future__ import annotations
 
-from dwd.raft.core.quorum import jointly_agreed
+from dwd.raft.core.quorum import compute_quorum_index
 from dwd.raft.core.state import State
 
 DRIFT_PERCENT = 10
@@ -28,7 +28,7 @@ SENT_MAX = 64
 """The number of heartbeat rounds whose send time is remembered."""
 
 
-def sending(state: State) -> None:
+def record_round_sent(state: State) -> None:
     """Numbers the next heartbeat round and records its send time, from which the lease is measured."""
     if state.clock is None or not state.options.lease_reads:
         return
@@ -39,13 +39,13 @@ def sending(state: State) -> None:
         reads.sent.popleft()
 
 
-def holds(state: State) -> bool:
+def is_lease_valid(state: State) -> bool:
     """Returns whether the lease is valid, so the leader may serve a read at its commit index."""
     if state.clock is None or not state.options.lease_reads or state.lease_barred or state.commit < state.term_start:
         return False
     sent = state.leader_reads.sent
     progress, own = state.progress, state.replica
-    promised = jointly_agreed(
+    promised = compute_quorum_index(
         state.configurations.halves,
         lambda voter: state.leader_reads.round if voter == own else progress[voter].promised_round,
     )
@@ -62,6 +62,6 @@ def _lease_seconds(state: State) -> float:
     return ticks * options.tick_ms / 1000 * (100 - DRIFT_PERCENT) / 100
 
 
-def promises(state: State) -> bool:
+def grants_lease(state: State) -> bool:
     """Returns whether this follower's heartbeat replies grant a lease."""
     return state.options.lease_reads and state.doubt is None

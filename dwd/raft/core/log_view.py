@@ -187,7 +187,7 @@ class LogView:
         """Returns cached entries [first, last] and their size. The limits apply, but always allow one entry."""
         start = first - self.cache_first
         chosen = self._entries[start : min(last - self.cache_first + 1, start + count_max)]
-        return bounded(chosen, bytes_max)
+        return limit_to_bytes(chosen, bytes_max)
 
     def may_equal(self, entry: Entry) -> bool:
         """Returns False only if a different entry is cached at the same index."""
@@ -207,7 +207,7 @@ class LogView:
         return self._entries[max(0, first - self.cache_first) :]
 
 
-def bounded(entries: Sequence[Entry], bytes_max: int) -> tuple[tuple[Entry, ...], int]:
+def limit_to_bytes(entries: Sequence[Entry], bytes_max: int) -> tuple[tuple[Entry, ...], int]:
     """Returns the longest prefix that fits in `bytes_max`, but at least one entry, and its size."""
     total = total_bytes(entries)
     if total <= bytes_max or len(entries) <= 1:

@@ -30,7 +30,7 @@ from dwd.raft.core.elect import reset_election_timer
 from dwd.raft.core.invariants import check
 from dwd.raft.core.messages import Message
 from dwd.raft.core.options import NodeOptions
-from dwd.raft.core.state import start
+from dwd.raft.core.state import restore_state
 from dwd.raft.core.status import NodeStatus
 from dwd.raft.core.types import (
     NO_REPLICA,
@@ -75,7 +75,7 @@ class Node:
         that is to be added as a learner starts with EMPTY_SNAPSHOT. Raises InvariantViolation when these contradict
         each other. `clock` is needed for `options.lease_reads` and for nothing else.
         """
-        self._state = start(
+        self._state = restore_state(
             group=group,
             replica=replica,
             options=options,
@@ -170,13 +170,13 @@ class Node:
         return self._state.in_tree
 
     @property
-    def hears_of_others(self) -> bool:
+    def uses_relays(self) -> bool:
         """Whether this replica is in a relay tree, where messages also report on other replicas."""
         return self._state.tree is not None or self._state.in_tree
 
-    def hurry(self) -> None:
+    def campaign_early(self) -> None:
         """Campaigns early, because a newly created group has no leader to wait for."""
-        elect.hurry(self._state)
+        elect.campaign_early(self._state)
         check(self._state)
 
     def report_unreachable(self, replica: ReplicaId) -> None:
@@ -189,72 +189,72 @@ class Node:
 
     def report_snapshot(self, replica: ReplicaId, *, ok: bool) -> None:
         """Reports to the leader whether the peer received the whole offered snapshot."""
-        snapshot.reported(self._state, replica, ok=ok)
+        snapshot.finish_transfer(self._state, replica, ok=ok)
         check(self._state)
 
-    def fetched(self, target: ReplicaId, entries: Sequence[Entry]) -> None:
+    def supply_entries(self, target: ReplicaId, entries: Sequence[Entry]) -> None:
         """Supplies the entries for one of `Effects.fetches`, starting at `first` and limited to `bytes_max`.
 
         Pass no entries if they are compacted or unreadable. The peer then gets a snapshot.
         """
-        replicate.fetched(self._state, target, entries)
+        replicate.send_fetched_entries(self._state, target, entries)
         check(self._state)
 
-    def snapshot_fetched(self, meta: SnapshotMeta) -> None:
+    def report_snapshot_fetched(self, meta: SnapshotMeta) -> None:
         """Reports that the file for `Effects.offer` is downloaded and verified. `meta` is the file's position.
 
         If it is still needed, the next effects carry it as `snapshot`. Otherwise the host deletes the file.
         """
-        snapshot.fetched(self._state, meta)
+        snapshot.install_fetched(self._state, meta)
         check(self._state)
 
-    def machine_replaces(self, meta: SnapshotMeta) -> bool:
+    def can_replace_machine(self, meta: SnapshotMeta) -> bool:
         """Returns whether a state machine at `meta` may replace the current one without changing the log.
 
         Its position must be at or after the applied index, and durable in this log.
         """
-        return snapshot.replaces(self._state, meta)
+        return snapshot.can_replace_machine(self._state, meta)
 
-    def machine_replaced(self, meta: SnapshotMeta) -> tuple[tuple[LogIndex, Configuration], ...]:
+    def report_machine_replaced(self, meta: SnapshotMeta) -> tuple[tuple[LogIndex, Configuration], ...]:
         """Reports that the state machine was replaced, and returns the configurations among the skipped entries.
 
         Entries up to `meta.index` are skipped. Later ones that were already handed out must still be applied. Raises
-        InvariantViolation unless `machine_replaces` is true.
+        InvariantViolation unless `can_replace_machine` is true.
         """
-        skipped = snapshot.replaced(self._state, meta)
+        skipped = snapshot.adopt_replaced_machine(self._state, meta)
         check(self._state)
         return skipped
 
-    def snapshot_abandoned(self) -> None:
+    def abandon_snapshot(self) -> None:
         """Reports that fetching the offered snapshot failed. The leader will offer it again."""
         self._state.offer = None
 
-    def compacted(self, meta: SnapshotMeta) -> None:
+    def report_compacted(self, meta: SnapshotMeta) -> None:
         """Reports that the log is being compacted up to `meta.index`, which must not exceed the applied index."""
-        snapshot.compacted(self._state, meta)
+        snapshot.compact_log(self._state, meta)
         check(self._state)
 
-    def persisted(self, write: WriteId) -> None:
+    def report_persisted(self, write: WriteId) -> None:
         """Reports that all effects up to `write` are durable."""
-        gather.persisted(self._state, write)
+        gather.record_persisted(self._state, write)
         check(self._state)
 
     def applied(self, index: LogIndex) -> None:
         """Reports that the state machine has applied everything up to `index`."""
-        apply.applied(self._state, index)
+        apply.record_applied(self._state, index)
         check(self._state)
 
-    def may_rest(self, away: Collection[ReplicaId]) -> bool:
+    def may_quiesce(self, away: Collection[ReplicaId]) -> bool:
         """Returns whether the leader may quiesce: it is idle, and all peers not `away` have the whole log."""
         return quiescence.may_quiesce(self._state, away)
 
-    def may_rest_behind(self, leader: ReplicaId, term: Term, index: LogIndex) -> bool:
+    def may_quiesce_behind(self, leader: ReplicaId, term: Term, index: LogIndex) -> bool:
         """Returns whether this follower may quiesce: it is idle, with exactly this leader, term and index."""
         return quiescence.may_quiesce_behind(self._state, leader, term, index)
 
-    def woken(self, *, silent_ticks: int, alive: Collection[ReplicaId]) -> None:
+    def resume_ticks(self, *, silent_ticks: int, alive: Collection[ReplicaId]) -> None:
         """Reports that ticks are resuming after quiescence (`dwd.raft.core.quiescence`)."""
-        quiescence.woken(self._state, silent_ticks=silent_ticks, alive=alive)
+        quiescence.resume_ticks(self._state, silent_ticks=silent_ticks, alive=alive)
 
     def is_steady(self) -> bool:
         """Returns whether ticks are needed only for heartbeats and reads."""
@@ -275,12 +275,12 @@ class Node:
         """Returns the work accumulated since the last call. `Effects` describes how to process it."""
         return gather.take_effects(self._state)
 
-    def commit(self) -> LogIndex:
+    def get_commit_index(self) -> LogIndex:
         """Returns the commit index. Unlike `status`, it is cheap enough for a gauge to call on every group."""
         return self._state.commit
 
     def follower_lag(self) -> int:
-        """Returns, on the leader, how many committed entries the slowest peer lacks. It is as cheap as `commit`."""
+        """Returns, on the leader, how many committed entries the slowest peer lacks. It is as cheap as `get_commit_index`."""
         return follower_lag(self._state)
 
     def status(self) -> NodeStatus:

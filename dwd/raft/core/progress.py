@@ -64,14 +64,14 @@ class Progress:
         self.reading = False
         """The peer requested a read in this heartbeat interval, so it needs entries promptly."""
 
-    def answers(self, options: NodeOptions) -> bool:
+    def is_responsive(self, options: NodeOptions) -> bool:
         """Returns whether the peer replied within the minimum election timeout.
 
         The window slides. A flag reset by check-quorum would make a healthy peer look silent until its next reply.
         """
         return self.silent_ticks <= options.election_ticks_min
 
-    def unheard(self, options: NodeOptions) -> None:
+    def mark_unresponsive(self, options: NodeOptions) -> None:
         """Marks the peer as unresponsive until it replies again."""
         self.silent_ticks = options.election_ticks_min + 1
 
@@ -82,7 +82,7 @@ class Progress:
             return not self.paused
         return len(self.inflight) < options.inflight_messages_max and self.inflight_bytes < options.inflight_bytes_max
 
-    def sent(self, last: LogIndex, size: int) -> None:
+    def record_sent(self, last: LogIndex, size: int) -> None:
         """Records that an Append with entries up to `last` was sent."""
         if self.state is ProgressState.PROBE:
             self.paused = True
@@ -91,7 +91,7 @@ class Progress:
         self.inflight.append((last, size))
         self.inflight_bytes += size
 
-    def acknowledged(self, match: LogIndex) -> bool:
+    def record_ack(self, match: LogIndex) -> bool:
         """Records that the peer has the log up to `match`. Returns whether its match index advanced."""
         while self.inflight and self.inflight[0][0] <= match:
             self.inflight_bytes -= self.inflight.popleft()[1]
@@ -111,10 +111,10 @@ class Progress:
         self._enter(ProgressState.REPLICATE)
         self.next = LogIndex(self.match + 1)
 
-    def snapshot(self) -> None:
+    def await_snapshot(self) -> None:
         self._enter(ProgressState.SNAPSHOT)
 
-    def forget(self) -> None:
+    def reset_match(self) -> None:
         """Discards the peer's acknowledgments, because it lost its log tail."""
         self.match = LogIndex(0)
         self._enter(ProgressState.PROBE)

@@ -16,9 +16,9 @@ from dwd.raft.core.types import Entry, EntryKind, ProposalId, Role
 def propose(state: State, items: Sequence[tuple[ProposalId, bytes]], *, unix_ms: int) -> None:
     """Appends each item as one entry, or refuses it. An oversized item is accepted if nothing is uncommitted."""
     if state.role is not Role.LEADER:
-        refuse(state, [proposal for proposal, _ in items], state.not_leader())
+        refuse(state, [proposal for proposal, _ in items], state.make_not_leader_error())
         return
-    obstacle = why_not_now(state)
+    obstacle = find_proposal_error(state)
     if obstacle is not None:
         refuse(state, [proposal for proposal, _ in items], obstacle)
         return
@@ -36,7 +36,7 @@ def propose(state: State, items: Sequence[tuple[ProposalId, bytes]], *, unix_ms:
         index, stamp = LogIndex(index + 1), Stamp(stamp + 1)
         entries.append(Entry(index=index, term=term, kind=EntryKind.COMMAND, stamp=stamp, payload=payload))
         accepted.append(Accepted(proposal=proposal, index=index, term=term))
-    take(state, entries, _compute_free_bytes(state) - free_bytes)
+    append_as_leader(state, entries, _compute_free_bytes(state) - free_bytes)
 
 
 def _compute_free_bytes(state: State) -> int:
@@ -46,7 +46,7 @@ def _compute_free_bytes(state: State) -> int:
     return options.uncommitted_bytes_max - max(state.uncommitted_bytes, backlog)
 
 
-def take(state: State, entries: Sequence[Entry], size: int) -> None:
+def append_as_leader(state: State, entries: Sequence[Entry], size: int) -> None:
     """Appends entries to the leader's log. The next effects write and replicate them."""
     if entries:
         state.append(entries)
@@ -58,7 +58,7 @@ def refuse(state: State, proposals: Sequence[ProposalId], error: DwError) -> Non
     state.outbox.refused.extend(Refused(proposal=proposal, error=error) for proposal in proposals)
 
 
-def why_not_now(state: State) -> Busy | None:
+def find_proposal_error(state: State) -> Busy | None:
     """Returns the error for proposals during a leadership transfer (thesis 3.10) or on a witness, else None."""
     if state.transfer is None and not state.witness:
         return None

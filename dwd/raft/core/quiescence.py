@@ -6,7 +6,7 @@ Otherwise nobody would notice a lagging member. A follower agrees only at exactl
 
 Source: the quiescence of CockroachDB's replicas (pkg/kv/kvserver/replica_raft_quiesce.go: all followers up to date or
 on nodes that are not live) and TiKV's hibernating regions, which ask the followers first.
-Hazard: nothing that counts ticks is valid after quiescence: leases, check-quorum, read timeouts. `woken` ends them all.
+Hazard: nothing that counts ticks is valid after quiescence: leases, check-quorum, read timeouts. `resume_ticks` ends them all.
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ def _is_idle(state: State) -> bool:
     )
 
 
-def woken(state: State, *, silent_ticks: int, alive: Collection[ReplicaId]) -> None:
+def resume_ticks(state: State, *, silent_ticks: int, alive: Collection[ReplicaId]) -> None:
     """Resets the timers when a quiescent replica wakes.
 
     A leader sends heartbeats at the next tick, and starts a check-quorum period in which the `alive` members count as
@@ -102,7 +102,7 @@ def woken(state: State, *, silent_ticks: int, alive: Collection[ReplicaId]) -> N
             if replica in alive:
                 progress.silent_ticks = 0
             else:
-                progress.unheard(state.options)
+                progress.mark_unresponsive(state.options)
         return
     reset_election_timer(state)
     timers.election = silent_ticks

@@ -27,7 +27,7 @@ def agreed_index(matches: Iterable[int]) -> LogIndex:
     return LogIndex(ordered[majority(len(ordered)) - 1] if ordered else 0)
 
 
-def jointly_agreed(halves: Iterable[Half], match: Callable[[ReplicaId], int]) -> LogIndex:
+def compute_quorum_index(halves: Iterable[Half], match: Callable[[ReplicaId], int]) -> LogIndex:
     """Returns the highest number that a majority of every half has reached."""
     return min(agreed_index(map(match, half)) for half in halves)
 

@@ -46,7 +46,7 @@ def read_index(state: State, read: ReadId) -> None:
     elif state.role is Role.LEADER:
         _wait(state, local_read)
     elif state.leader == NO_REPLICA:
-        _refuse(state, (local_read,), state.not_leader())
+        _refuse(state, (local_read,), state.make_not_leader_error())
     else:
         _pass_on(state, local_read)
 
@@ -80,7 +80,7 @@ def receive_read_request(state: State, request: ReadRequest) -> None:
     progress.reading = True
     if request.doubtful:
         index_min = state.log.last_index
-        progress.forget()
+        progress.reset_match()
         state.feed = True
         if request.source in state.sworn:
             _reply(state, WaitingRead(request.source, request.read, index_min), index_min, refused=True)
@@ -97,7 +97,7 @@ def _confirms_leader(state: State, request: ReadRequest) -> bool:
         state.options.thrifty_reads
         and not request.doubtful
         and state.commit >= state.term_start
-        and thrift.confirm(state, request.source, ())
+        and thrift.forms_quorum(state, request.source, ())
     )
 
 
@@ -127,7 +127,7 @@ def _reply(state: State, waiting: WaitingRead, index: LogIndex, *, refused: bool
 
 def _wait(state: State, waiting: WaitingRead) -> None:
     reads = state.leader_reads
-    if waiting.index_min == 0 and lease.holds(state):
+    if waiting.index_min == 0 and lease.is_lease_valid(state):
         _answer(state, waiting, state.commit)
         return
     if len(reads.waiting) + len(reads.joined) >= state.options.pending_reads_max:
@@ -149,11 +149,11 @@ def begin_round(state: State) -> None:
     reads.round_ticks = 0
     if state.options.thrifty_reads:
         reads.askers = sorted({_get_confirming_replica(state, waiting) for waiting in reads.joined})
-        send_heartbeats_to(state, thrift.whom_to_ask(state))
+        send_heartbeats_to(state, thrift.choose_read_voters(state))
     else:
         reads.askers = [state.replica]
         send_heartbeats(state)
-    settle_round(state)
+    finish_round_if_confirmed(state)
 
 
 def _get_confirming_replica(state: State, waiting: WaitingRead) -> ReplicaId:
@@ -170,11 +170,11 @@ def widen_round(state: State) -> None:
         send_heartbeats_to(state, late)
 
 
-def settle_round(state: State) -> None:
+def finish_round_if_confirmed(state: State) -> None:
     """Answers the current round's reads once a majority has acknowledged it, and starts the next round."""
     reads = state.leader_reads
     answered = [peer for peer, progress in state.progress.items() if progress.acked_round >= reads.joined_round]
-    if not reads.joined or not all(thrift.confirm(state, asker, answered) for asker in reads.askers):
+    if not reads.joined or not all(thrift.forms_quorum(state, asker, answered) for asker in reads.askers):
         return
     joined, reads.joined = reads.joined, []
     for waiting in joined:
@@ -278,12 +278,12 @@ def tick_peer(state: State) -> None:
     timeout = state.options.election_ticks_min
     is_heard = state.timers.election < timeout
     if reads.request_ticks > timeout * (SLOW_LEADER_TIMEOUTS if is_heard else 1):
-        leader_changed(state)
+        fail_forwarded_reads(state)
     elif reads.request_ticks % state.options.heartbeat_ticks == 0:
         _send_request(state, reads.request)
 
 
-def leader_changed(state: State) -> None:
+def fail_forwarded_reads(state: State) -> None:
     """Refuses the reads that are waiting for a former or unresponsive leader."""
     reads = state.peer_reads
     if reads.joined or reads.waiting:

@@ -24,7 +24,7 @@ def receive_append_reply(state: State, reply: AppendReply) -> None:
     leads = state.role is Role.LEADER
     if leads and reply.match > state.log.last_index:
         raise InvariantViolation("a follower has more of this term than its leader", match=reply.match)
-    advanced = progress.acknowledged(min(reply.match, state.feeds_up_to))  # a learner may be ahead of its relay
+    advanced = progress.record_ack(min(reply.match, state.last_sendable_index))  # a learner may be ahead of its relay
     in_log = progress.match >= state.log.base.index
     if progress.state is ProgressState.PROBE or (progress.state is ProgressState.SNAPSHOT and in_log):
         progress.replicate()
@@ -32,7 +32,7 @@ def receive_append_reply(state: State, reply: AppendReply) -> None:
         return
     if progress.match > state.commit:
         advance_commit(state)
-    if state.role is Role.LEADER and witness.stands_in(state):
+    if state.role is Role.LEADER and witness.is_interim_leader(state):
         witness.hand_over(state)
     transfer.advance(state)
 
@@ -47,5 +47,5 @@ def _handle_rejection(state: State, progress: Progress, reply: AppendReply) -> N
         return
     index, _ = state.log.last_at_or_below(reply.hint_index, reply.hint_term)
     previous_probe = progress.next if progress.state is ProgressState.PROBE else 0
-    progress.probe(min(index, state.feeds_up_to) + 1)
+    progress.probe(min(index, state.last_sendable_index) + 1)
     progress.paused = progress.next == previous_probe

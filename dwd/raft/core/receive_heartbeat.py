@@ -27,7 +27,7 @@ def receive_heartbeat(state: State, heartbeat: Heartbeat) -> None:
             term=state.term,
             round=heartbeat.round if state.doubt is None else 0,
             reluctant=state.hindered or not state.may_lead,
-            lease=lease.promises(state),
-            below=relay.report(state) if heartbeat.roll_call else (),
+            lease=lease.grants_lease(state),
+            below=relay.build_report(state) if heartbeat.roll_call else (),
         )
     )

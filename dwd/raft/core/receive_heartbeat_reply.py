@@ -5,8 +5,8 @@ from __future__ import annotations
 from dwd.base.ids import ReplicaId
 from dwd.raft.core.messages import HeartbeatReply
 from dwd.raft.core.progress import STALLED_ROUNDS_MAX, Progress
-from dwd.raft.core.read import settle_round
-from dwd.raft.core.snapshot import offer
+from dwd.raft.core.read import finish_round_if_confirmed
+from dwd.raft.core.snapshot import offer_snapshot
 from dwd.raft.core.state import State
 from dwd.raft.core.status import ProgressState
 from dwd.raft.core.types import Role
@@ -20,12 +20,12 @@ def receive_heartbeat_reply(state: State, reply: HeartbeatReply) -> None:
     state.feed = True
     if reply.round == 0:
         # Its tail is unverified: an old acknowledgment may have arrived after its request to discard them.
-        progress.forget()
+        progress.reset_match()
         return
     progress.silent_ticks = 0
     progress.reluctant = reply.reluctant
     if reply.below and state.tree is not None:
-        state.tree.take(reply.below)
+        state.tree.record_report(reply.below)
     if reply.source not in state.leader_reads.quickest:
         state.leader_reads.quickest.append(reply.source)
     if reply.lease:
@@ -33,12 +33,12 @@ def receive_heartbeat_reply(state: State, reply: HeartbeatReply) -> None:
     _retry_lost_messages(state, reply.source, progress)
     if state.role is Role.LEADER and reply.round > progress.acked_round:
         progress.acked_round = reply.round
-        settle_round(state)
+        finish_round_if_confirmed(state)
 
 
 def _retry_lost_messages(state: State, peer: ReplicaId, progress: Progress) -> None:
     if progress.state is ProgressState.SNAPSHOT:
-        offer(state, peer)
+        offer_snapshot(state, peer)
     elif progress.state is ProgressState.PROBE:
         progress.paused = False
     elif progress.inflight and progress.stall_due:

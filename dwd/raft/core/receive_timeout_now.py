@@ -5,7 +5,7 @@ Source: Ongaro's thesis, 3.10.
 
 from __future__ import annotations
 
-from dwd.raft.core.elect import may_campaign, stand
+from dwd.raft.core.elect import may_campaign, start_election
 from dwd.raft.core.messages import TimeoutNow
 from dwd.raft.core.state import State
 
@@ -14,4 +14,4 @@ def receive_timeout_now(state: State, message: TimeoutNow) -> None:
     """Campaigns at once, unless this replica cannot write or has an unverified tail. Then the leader gives up."""
     del message
     if may_campaign(state) and not state.hindered and state.doubt is None:
-        stand(state, transfer=True)
+        start_election(state, transfer=True)

@@ -27,7 +27,7 @@ def receive_vote_request(state: State, request: VoteRequest) -> None:
         return
     up_to_date = state.log.is_up_to_date(request.last_index, request.last_term)
     if not up_to_date:
-        witness.refused(state, request.source)
+        witness.record_rejected_candidate(state, request.source)
     if request.pre:
         granted = request.term > state.term and up_to_date
         _answer(state, request, request.term if granted else state.term, granted=granted)

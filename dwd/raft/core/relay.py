@@ -24,13 +24,13 @@ REPORTS_A_TIMEOUT = 3
 """How often a relay is asked to report per minimum election timeout, if heartbeats are frequent enough."""
 
 
-def arrange(state: State) -> None:
+def update_targets(state: State) -> None:
     """Updates `state.progress` to hold exactly the peers that this replica should replicate to."""
     fan_out, leads = _get_fan_out(state), state.role is Role.LEADER
     orphans: set[ReplicaId] = set()
     if fan_out:
         tree = state.tree = state.tree or Tree(NO_REPLICA if leads else state.leader)
-        tree.shape(state.configuration, state.replica, fan_out)
+        tree.rebuild(state.configuration, state.replica, fan_out)
         orphans.update(tree.orphans(state.options.election_ticks_min))
         targets = orphans.union(tree.children, state.configurations.voters if leads else ())
     else:
@@ -38,9 +38,9 @@ def arrange(state: State) -> None:
         targets = set(state.configurations.members if leads else ())
     state.progress = {replica: tracked for replica, tracked in state.progress.items() if replica in targets}
     for replica in sorted(targets.difference(state.progress, {state.replica})):
-        progress = state.progress[replica] = Progress(LogIndex(state.feeds_up_to + 1))
+        progress = state.progress[replica] = Progress(LogIndex(state.last_sendable_index + 1))
         if replica in orphans or not leads:
-            progress.unheard(state.options)
+            progress.mark_unresponsive(state.options)
         state.feed = True
 
 
@@ -58,24 +58,24 @@ def tick(state: State) -> None:
     tree, fan_out = state.tree, _get_fan_out(state)
     if tree is None:
         if fan_out:
-            arrange(state)
+            update_targets(state)
         return
     tree.ticks += 1
     if fan_out != tree.fan_out or tree.configuration is not state.configuration:
-        arrange(state)
+        update_targets(state)
 
 
-def roll_call(state: State) -> bool:
+def start_reports_if_due(state: State) -> bool:
     """Returns whether the next heartbeats request reports. If so, it first updates the replication targets."""
     tree = state.tree
     if tree is None or tree.ticks - tree.asked < state.options.election_ticks_min // REPORTS_A_TIMEOUT:
         return False
     tree.asked = tree.ticks
-    arrange(state)
+    update_targets(state)
     return True
 
 
-def due_heartbeats(state: State) -> list[ReplicaId]:
+def list_heartbeat_targets(state: State) -> list[ReplicaId]:
     """Returns the peers that are due a heartbeat.
 
     A silent learner that no relay reports is usually dead, so it gets only one heartbeat per election timeout.
@@ -87,20 +87,24 @@ def due_heartbeats(state: State) -> list[ReplicaId]:
         replica
         for replica, progress in state.progress.items()
         if replica not in tree.distant
-        or progress.answers(options)
+        or progress.is_responsive(options)
         or progress.silent_ticks % options.election_ticks_min < options.heartbeat_ticks
     ]
 
 
-def report(state: State) -> Report:
+def build_report(state: State) -> Report:
     """Returns the responsive learners below this relay, with their match indexes."""
     if state.tree is None:
         return ()
-    matches = {replica: match for replica in state.tree.distant if (match := reported(state, replica)) is not None}
-    matches.update((replica, peer.match) for replica, peer in state.progress.items() if peer.answers(state.options))
+    matches = {
+        replica: match for replica in state.tree.distant if (match := get_reported_match(state, replica)) is not None
+    }
+    matches.update(
+        (replica, peer.match) for replica, peer in state.progress.items() if peer.is_responsive(state.options)
+    )
     return tuple(matches.items())
 
 
-def reported(state: State, replica: ReplicaId) -> LogIndex | None:
+def get_reported_match(state: State, replica: ReplicaId) -> LogIndex | None:
     """Returns a relayed learner's match index, or None if no recent report names it."""
-    return None if state.tree is None else state.tree.heard(replica, state.options.election_ticks_min)
+    return None if state.tree is None else state.tree.get_reported_match(replica, state.options.election_ticks_min)

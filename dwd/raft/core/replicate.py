@@ -11,34 +11,34 @@ from collections.abc import Iterable, Sequence
 from dwd.base.ids import LogIndex, ReplicaId, Term
 from dwd.raft.core import lease, relay, thrift
 from dwd.raft.core.effects import Fetch
-from dwd.raft.core.held_index import held_index
-from dwd.raft.core.log_view import bounded
+from dwd.raft.core.held_index import compute_discardable_index
+from dwd.raft.core.log_view import limit_to_bytes
 from dwd.raft.core.messages import Append, Heartbeat
 from dwd.raft.core.progress import Progress
-from dwd.raft.core.snapshot import offer
+from dwd.raft.core.snapshot import offer_snapshot
 from dwd.raft.core.state import State
 from dwd.raft.core.status import ProgressState
 from dwd.raft.core.types import ZERO_INDEX, Entry, Role
 
 
-def feed_peers(state: State) -> None:
+def replicate_to_peers(state: State) -> None:
     """Sends each peer the entries that it lacks. It runs once per `take_effects`, so proposals are batched."""
     state.feed = False
     for replica, progress in state.progress.items():
-        if not thrift.may_wait(state, progress):
+        if not thrift.may_delay_append(state, progress):
             _replicate_to(state, replica, progress)
 
 
 def _replicate_to(state: State, replica: ReplicaId, progress: Progress) -> None:
-    log, options, end = state.log, state.options, state.feeds_up_to
+    log, options, end = state.log, state.options, state.last_sendable_index
     while progress.may_send(options):
         if progress.next > end:
             _send_empty(state, replica, progress)
             return
         previous_term = log.term_of(progress.next - 1)
         if previous_term is None:
-            progress.snapshot()
-            offer(state, replica)
+            progress.await_snapshot()
+            offer_snapshot(state, replica)
             return
         if progress.next < log.cache_first:
             last = min(log.cache_first - 1, progress.next + options.append_entries_max - 1)
@@ -75,16 +75,16 @@ def _send(
             previous_term=previous_term,
             entries=entries,
             commit=state.commit,
-            leader=state.speaks_for,
+            leader=state.relayed_leader,
         )
     )
     if entries:
-        progress.sent(entries[-1].index, size)
+        progress.record_sent(entries[-1].index, size)
     elif progress.state is ProgressState.PROBE:
         progress.paused = True
 
 
-def fetched(state: State, target: ReplicaId, entries: Sequence[Entry]) -> None:
+def send_fetched_entries(state: State, target: ReplicaId, entries: Sequence[Entry]) -> None:
     """Sends entries that were read back from the log store, unless the peer's next index has changed."""
     progress = state.progress.get(target)
     if progress is None or not progress.fetching:
@@ -92,14 +92,14 @@ def fetched(state: State, target: ReplicaId, entries: Sequence[Entry]) -> None:
     progress.fetching = False
     state.feed = True
     if not entries:
-        progress.snapshot()
-        offer(state, target)
+        progress.await_snapshot()
+        offer_snapshot(state, target)
         return
     first = entries[0].index
     previous_term = state.log.term_of(first - 1)
     if first != progress.next or previous_term is None:
         return
-    chosen, size = bounded(entries[: state.options.append_entries_max], state.options.append_bytes_max)
+    chosen, size = limit_to_bytes(entries[: state.options.append_entries_max], state.options.append_bytes_max)
     _send(state, target, progress, previous_term, chosen, size)
 
 
@@ -107,13 +107,13 @@ def send_heartbeats(state: State) -> None:
     """Sends the periodic heartbeats. The order of the replies shows which peers are fastest."""
     state.timers.heartbeat = 0
     state.leader_reads.quickest.clear()
-    roll_call = relay.roll_call(state)
-    send_heartbeats_to(state, relay.due_heartbeats(state), roll_call=roll_call)
+    roll_call = relay.start_reports_if_due(state)
+    send_heartbeats_to(state, relay.list_heartbeat_targets(state), roll_call=roll_call)
 
 
 def send_heartbeats_to(state: State, peers: Iterable[ReplicaId], *, roll_call: bool = False) -> None:
     """Sends a heartbeat to each of `peers`, with the commit index capped at the peer's match index."""
-    lease.sending(state)
+    lease.record_round_sent(state)
     held = _get_held_index(state)
     fan_out = 0 if state.tree is None else state.tree.fan_out
     for replica in peers:
@@ -126,7 +126,7 @@ def send_heartbeats_to(state: State, peers: Iterable[ReplicaId], *, roll_call: b
                 commit=LogIndex(min(state.commit, progress.match)),
                 round=state.leader_reads.round,
                 held=held if replica in state.configurations.witnesses else ZERO_INDEX,
-                leader=state.speaks_for,
+                leader=state.relayed_leader,
                 fan_out=fan_out,
                 roll_call=roll_call,
             )
@@ -135,4 +135,6 @@ def send_heartbeats_to(state: State, peers: Iterable[ReplicaId], *, roll_call: b
 
 def _get_held_index(state: State) -> LogIndex:
     """Returns the index up to which witnesses may compact their logs."""
-    return held_index(state) if state.configurations.witnesses and state.role is Role.LEADER else ZERO_INDEX
+    return (
+        compute_discardable_index(state) if state.configurations.witnesses and state.role is Role.LEADER else ZERO_INDEX
+    )

@@ -16,14 +16,14 @@ from dwd.raft.core.status import ProgressState
 from dwd.raft.core.types import NO_REPLICA, Configuration, Role, SnapshotMeta
 
 
-def offer(state: State, target: ReplicaId) -> None:
+def offer_snapshot(state: State, target: ReplicaId) -> None:
     """Offers a snapshot at the compacted position. The file may be newer, and then its own position applies.
 
     A witness has no file, so it offers only to other witnesses.
     """
     if state.witness and target not in state.configurations.witnesses:
         return
-    base, leader = state.log.base, state.speaks_for
+    base, leader = state.log.base, state.relayed_leader
     state.send(SnapshotOffer(source=state.replica, target=target, term=state.term, snapshot=base, leader=leader))
 
 
@@ -37,7 +37,7 @@ def receive_offer(state: State, message: SnapshotOffer) -> None:
         state.commit_to(meta.index)
         unverified_tail.acknowledge(state, meta.index)
     elif state.witness:
-        fetched(state, meta)
+        install_fetched(state, meta)
     elif _supersedes(message, state.offer):
         state.offer = message
         state.outbox.offer = message
@@ -50,7 +50,7 @@ def _supersedes(new: SnapshotOffer, running: SnapshotOffer | None) -> bool:
     return running.snapshot.index < new.snapshot.index if running.source == new.source else new.leader == NO_REPLICA
 
 
-def fetched(state: State, meta: SnapshotMeta) -> None:
+def install_fetched(state: State, meta: SnapshotMeta) -> None:
     """Installs the fetched snapshot if it is still needed.
 
     Its position is committed, because a state machine holds only committed entries.
@@ -74,26 +74,26 @@ def fetched(state: State, meta: SnapshotMeta) -> None:
         unverified_tail.acknowledge(state, meta.index)
 
 
-def replaces(state: State, meta: SnapshotMeta) -> bool:
+def can_replace_machine(state: State, meta: SnapshotMeta) -> bool:
     """Returns whether a state machine at `meta` may replace the local one without changing the log."""
     return state.applied <= meta.index <= state.log.stable and state.log.term_of(meta.index) == meta.term
 
 
-def replaced(state: State, meta: SnapshotMeta) -> tuple[tuple[LogIndex, Configuration], ...]:
+def adopt_replaced_machine(state: State, meta: SnapshotMeta) -> tuple[tuple[LogIndex, Configuration], ...]:
     """Continues from a replaced state machine, whose position is always committed.
 
     Returns the configurations among the skipped entries.
     """
-    if not replaces(state, meta):
+    if not can_replace_machine(state, meta):
         raise InvariantViolation("the log does not continue from the state machine's position", index=meta.index)
     skipped = state.configurations.between(state.applied, meta.index)
     state.commit_to(meta.index)
     state.handed = LogIndex(max(state.handed, meta.index))
-    apply.applied(state, meta.index)
+    apply.record_applied(state, meta.index)
     return skipped
 
 
-def reported(state: State, replica: ReplicaId, *, ok: bool) -> None:
+def finish_transfer(state: State, replica: ReplicaId, *, ok: bool) -> None:
     """Resumes probing after a transfer: from the snapshot on success, otherwise from the match index."""
     progress = state.progress.get(replica)
     if progress is not None and progress.state is ProgressState.SNAPSHOT:
@@ -101,7 +101,7 @@ def reported(state: State, replica: ReplicaId, *, ok: bool) -> None:
         state.feed = True
 
 
-def compacted(state: State, meta: SnapshotMeta) -> None:
+def compact_log(state: State, meta: SnapshotMeta) -> None:
     """Discards the log up to `meta`. Raises InvariantViolation if that is unapplied or does not match the log."""
     if meta.index > state.applied:
         raise InvariantViolation(
@@ -113,4 +113,4 @@ def compacted(state: State, meta: SnapshotMeta) -> None:
     if term != meta.term:
         raise InvariantViolation("the snapshot's term does not match the log", index=meta.index)
     state.log.compact(meta)
-    state.configurations.settle(LogIndex(min(meta.index, state.commit)))
+    state.configurations.discard_superseded(LogIndex(min(meta.index, state.commit)))

@@ -153,12 +153,12 @@ class State:
         return self.fan_out > 0 and self.role is Role.FOLLOWER and self.replica not in self.configurations.voters
 
     @property
-    def feeds_up_to(self) -> LogIndex:
+    def last_sendable_index(self) -> LogIndex:
         """The last index that may be sent to peers. A relay forwards only committed entries."""
         return self.log.last_index if self.role is Role.LEADER else self.commit
 
     @property
-    def speaks_for(self) -> ReplicaId:
+    def relayed_leader(self) -> ReplicaId:
         """The leader on whose behalf this relay replicates, or 0 on the leader."""
         return NO_REPLICA if self.tree is None else self.tree.leader
 
@@ -199,7 +199,7 @@ class State:
     def append(self, entries: Sequence[Entry]) -> None:
         """Appends entries. Configurations among them take effect immediately (thesis 4.1)."""
         self.log.append(entries)
-        self.configurations.note(entries)
+        self.configurations.record_appended(entries)
 
     def truncate_after(self, index: int) -> None:
         """Drops a conflicting tail, and the configurations in it (thesis 4.1)."""
@@ -212,7 +212,7 @@ class State:
         self.configurations.truncate_after(index)
         self.verified = LogIndex(min(self.verified, index))
 
-    def not_leader(self) -> NotLeader:
+    def make_not_leader_error(self) -> NotLeader:
         member = self.configuration.find(self.leader)
         leader_text = f"the leader is replica {self.leader:x}" if member else "the leader is unknown"
         return NotLeader(
@@ -226,7 +226,7 @@ class State:
         return HardState(term=self.term, vote=self.vote, commit=self.commit)
 
 
-def start(
+def restore_state(
     *,
     group: GroupId,
     replica: ReplicaId,
@@ -251,7 +251,7 @@ def start(
             last=log.last_index,
         )
     configurations = Configurations(applied, applied_configuration)
-    configurations.note([entry for entry in entries if entry.index > applied])
+    configurations.record_appended([entry for entry in entries if entry.index > applied])
     commit = LogIndex(max(applied, min(hard_state.commit, log.last_index)))
     if log.last_term > hard_state.term and not tail_doubt:
         raise InvariantViolation("the log has a later term than the hard state", term=hard_state.term)

@@ -28,13 +28,13 @@ def successors(state: State, *, reluctant: bool = False) -> Iterator[tuple[Membe
         if (
             progress is not None
             and may_lead(state, member)
-            and progress.answers(state.options)
+            and progress.is_responsive(state.options)
             and (reluctant or not progress.reluctant)
             and progress.state is not ProgressState.SNAPSHOT
         ):
             yield member, progress
 
 
-def furthest(found: Iterator[tuple[Member, Progress]]) -> Member | None:
+def pick_best_successor(found: Iterator[tuple[Member, Progress]]) -> Member | None:
     """Returns the member that can take over soonest: the one with the longest log, then the highest priority."""
     return max(found, key=lambda pair: (pair[1].match, pair[0].priority, pair[0].replica), default=(None, None))[0]

@@ -25,7 +25,7 @@ from dwd.raft.core.status import ProgressState
 from dwd.raft.core.types import MemberRole
 
 
-def committed(state: State) -> None:
+def mark_delayed_voters(state: State) -> None:
     """Marks the voters that the latest commit did not need, so their appends can be delayed.
 
     Learners and higher-priority voters are never delayed, since they must catch up or take over. If the group has
@@ -50,9 +50,9 @@ def committed(state: State) -> None:
         progress.spared = willing and behind and member.role is role and member.priority <= leader.priority
 
 
-def may_wait(state: State, progress: Progress) -> bool:
+def may_delay_append(state: State, progress: Progress) -> bool:
     """Returns whether a peer's missing entries can wait: they are few, recent, and not needed for reads."""
-    if not state.options.thrifty_appends or progress.state is not ProgressState.REPLICATE or state.speaks_for:
+    if not state.options.thrifty_appends or progress.state is not ProgressState.REPLICATE or state.relayed_leader:
         return False
     log, due = state.log, max(state.owed, state.configurations.index)
     if progress.next > log.last_index:  # it lacks only the new commit index
@@ -73,7 +73,7 @@ def tick(state: State) -> None:
         state.feed = True
 
 
-def race(state: State) -> None:
+def stop_delaying(state: State) -> None:
     """Stops delaying appends until a future entry is committed, to find the fastest voters again."""
     state.raced_after = state.log.last_index
     for progress in state.progress.values():
@@ -81,13 +81,13 @@ def race(state: State) -> None:
         progress.spared = progress.reading = False
 
 
-def confirm(state: State, asker: ReplicaId, others: Collection[ReplicaId]) -> bool:
+def forms_quorum(state: State, asker: ReplicaId, others: Collection[ReplicaId]) -> bool:
     """Returns whether this leader, the replica that requested a read, and `others` form a quorum."""
     own = state.replica
     return holds_majority(state.configurations.halves, lambda voter: voter in (own, asker) or voter in others)
 
 
-def whom_to_ask(state: State) -> list[ReplicaId]:
+def choose_read_voters(state: State) -> list[ReplicaId]:
     """Returns the fastest voters that can confirm the read round, or all peers if too few replied recently."""
     chosen: list[ReplicaId] = []
     voters = state.configurations.voters
@@ -95,7 +95,7 @@ def whom_to_ask(state: State) -> list[ReplicaId]:
         spare = [
             peer for peer in state.leader_reads.quickest if peer != asker and peer in voters and peer not in chosen
         ]
-        while not confirm(state, asker, chosen):
+        while not forms_quorum(state, asker, chosen):
             if not spare:
                 return list(state.progress)
             chosen.append(spare.pop(0))

@@ -55,11 +55,11 @@ def _tick_leader(state: State, *, hindered: bool) -> None:
     transfer.tick(state)
     thrift.tick(state)
     if timers.heartbeat >= options.heartbeat_ticks:
-        if witness.stands_in(state):
+        if witness.is_interim_leader(state):
             witness.hand_over(state)
         else:
-            transfer.hand_over(state)
-        thrift.race(state)
+            transfer.transfer_by_priority(state)
+        thrift.stop_delaying(state)
         send_heartbeats(state)
     else:
         read.widen_round(state)
@@ -93,7 +93,7 @@ def _note_pause(state: State, missed: int) -> None:
             progress.silent_ticks += missed
         return
     for progress in state.progress.values():
-        progress.unheard(options)
+        progress.mark_unresponsive(options)
     timers.heartbeat = options.heartbeat_ticks
     timers.election = max(0, options.election_ticks_min - 1 - PROOF_HEARTBEATS * options.heartbeat_ticks)
 

@@ -18,7 +18,7 @@ from dwd.raft.core.messages import TimeoutNow
 from dwd.raft.core.replicate import send_heartbeats
 from dwd.raft.core.state import State, Transfer
 from dwd.raft.core.status import ProgressState
-from dwd.raft.core.successors import furthest, may_lead, successors
+from dwd.raft.core.successors import may_lead, pick_best_successor, successors
 from dwd.raft.core.types import NO_REPLICA, Role
 
 REST_TIMEOUTS = 10
@@ -31,19 +31,19 @@ def begin(state: State, target: ReplicaId | None) -> None:
     Raises NotLeader, NotFound, Conflict or SafetyRefused.
     """
     if state.role is not Role.LEADER:
-        raise state.not_leader()
+        raise state.make_not_leader_error()
     if target == state.replica:
         state.transfer = None
         return
     if target is None:
-        successor = furthest(successors(state))
+        successor = pick_best_successor(successors(state))
         if successor is None:
             raise SafetyRefused("raft.no_heir", "no other reachable voter can lead the group")
         target = successor.replica
     _validate_target(state, target)
     if state.transfer is None:
         state.transfer = Transfer(target=target)
-        thrift.race(state)
+        thrift.stop_delaying(state)
     advance(state)
 
 
@@ -54,7 +54,7 @@ def _validate_target(state: State, target: ReplicaId) -> None:
     if not may_lead(state, member):
         raise SafetyRefused("raft.not_electable", "only a voter with data and a priority above 0 can lead")
     progress = state.progress[target]
-    if not progress.answers(state.options) or progress.state is ProgressState.SNAPSHOT:
+    if not progress.is_responsive(state.options) or progress.state is ProgressState.SNAPSHOT:
         raise SafetyRefused(
             "raft.not_caught_up", "this voter is unreachable or too far behind", hint="wait for it to catch up"
         )
@@ -98,14 +98,16 @@ def tick(state: State) -> None:
 def resign(state: State) -> None:
     """Steps down, after announcing the commit index and sending TimeoutNow to the best successor."""
     send_heartbeats(state)
-    successor = furthest((member, progress) for member, progress in successors(state) if progress.match >= state.commit)
+    successor = pick_best_successor(
+        (member, progress) for member, progress in successors(state) if progress.match >= state.commit
+    )
     if successor is not None:
         state.lease_barred = True
         _send_timeout_now(state, successor.replica)
     elect.become_follower(state, state.term, NO_REPLICA)
 
 
-def hand_over(state: State) -> None:
+def transfer_by_priority(state: State) -> None:
     """Starts a transfer if a voter of higher priority is reachable and caught up.
 
     Safety never depends on this. The leader waits after its election and after a failed transfer, so a reachable voter

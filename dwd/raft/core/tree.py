@@ -43,7 +43,7 @@ class Tree:
         self.asked = 0
         """The tick at which reports were last asked for."""
 
-    def shape(self, configuration: Configuration, own: ReplicaId, fan_out: int) -> None:
+    def rebuild(self, configuration: Configuration, own: ReplicaId, fan_out: int) -> None:
         """Rebuilds the subtree for a configuration, keeping the reports on learners that remain in it."""
         if configuration is self.configuration and fan_out == self.fan_out:
             return
@@ -57,14 +57,14 @@ class Tree:
                 self.distant[replica] = previous.get(replica) or Distant(level, self.ticks)
                 self.distant[replica].level = level
 
-    def take(self, report: Report) -> None:
+    def record_report(self, report: Report) -> None:
         """Records a child's report of its responsive descendants."""
         for replica, match in report:
             distant = self.distant.get(replica)
             if distant is not None:
                 distant.named, distant.match = self.ticks, match
 
-    def heard(self, replica: ReplicaId, patience: int) -> LogIndex | None:
+    def get_reported_match(self, replica: ReplicaId, patience: int) -> LogIndex | None:
         """Returns a distant learner's match index, or None if it was not reported within `patience` ticks."""
         distant = self.distant.get(replica)
         return distant.match if distant is not None and self.ticks - distant.named <= patience else None

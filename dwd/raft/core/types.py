@@ -82,7 +82,7 @@ class Configuration:
     def find(self, replica: ReplicaId) -> Member | None:
         return next((m for m in self.members if m.replica == replica), None)
 
-    def on_node(self, node: NodeId) -> Member | None:
+    def find_on_node(self, node: NodeId) -> Member | None:
         """Returns the node's member, preferring one that is not leaving."""
         members = [m for m in self.members if m.node == node]
         return next((m for m in members if m.replica not in self.leaving), members[0] if members else None)

@@ -34,14 +34,14 @@ from dwd.raft.core.types import NO_REPLICA, ReadId, Role
 READ_ID_BITS = 62
 
 
-def settle(state: State) -> None:
+def mark_verified(state: State) -> None:
     """Marks the tail as verified."""
     if state.doubt is not None:
         state.doubt = None
         state.outbox.tail_confirmed = True
 
 
-def term_changed(state: State) -> None:
+def reset_confirmation(state: State) -> None:
     """Forgets the answer of an earlier term's leader, which does not count in this term."""
     if state.doubt is not None:
         state.doubt.request = None
@@ -70,7 +70,7 @@ def acknowledge(state: State, match: LogIndex) -> None:
 def _settle_if_matched(state: State) -> None:
     doubt = state.doubt
     if doubt is not None and doubt.confirm_at is not None and state.verified >= doubt.confirm_at:
-        settle(state)
+        mark_verified(state)
 
 
 def ask_leader(state: State) -> None:

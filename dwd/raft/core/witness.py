@@ -22,11 +22,11 @@ from dwd.base.ids import ReplicaId
 from dwd.raft.core import transfer
 from dwd.raft.core.state import State
 from dwd.raft.core.status import ProgressState
-from dwd.raft.core.successors import furthest, successors
+from dwd.raft.core.successors import pick_best_successor, successors
 from dwd.raft.core.types import MemberRole
 
 
-def stands_in(state: State) -> bool:
+def is_interim_leader(state: State) -> bool:
     """Returns whether this replica leads only temporarily, because it is a witness or has priority 0."""
     if state.witness:
         return True
@@ -34,10 +34,10 @@ def stands_in(state: State) -> bool:
     return member is not None and (member.role is MemberRole.WITNESS or member.priority == 0)
 
 
-def refused(state: State, candidate: ReplicaId) -> None:
+def record_rejected_candidate(state: State, candidate: ReplicaId) -> None:
     """Allows this replica to campaign after it rejected a data voter that needs entries from its log."""
     member = state.configuration.find(candidate)
-    if member is not None and member.role is MemberRole.VOTER and member.priority > 0 and stands_in(state):
+    if member is not None and member.role is MemberRole.VOTER and member.priority > 0 and is_interim_leader(state):
         state.needed = True
 
 
@@ -48,6 +48,6 @@ def hand_over(state: State) -> None:
     ready = (
         (m, progress) for m, progress in successors(state, reluctant=True) if progress.state is ProgressState.REPLICATE
     )
-    successor = furthest(ready)
+    successor = pick_best_successor(ready)
     if successor is not None:
         transfer.begin(state, successor.replica)

@@ -73,7 +73,7 @@ class Applier:
         self._group = group
         self._lane = lane
         self._open_machines = open_machines
-        open_machines.used(self)
+        open_machines.mark_used(self)
         self._entries_max = entries_max
         self._bytes_max = bytes_max
         self._clock = clock
@@ -96,14 +96,14 @@ class Applier:
         self._soon = self._soon or soon
         self._schedule_batch()
 
-    def hurry(self) -> None:
+    def apply_now(self) -> None:
         """Applies the queued entries without the batching delay."""
         self._soon = True
         self._schedule_batch()
 
     async def run(self, work: Callable[[], T]) -> T:
         """Runs `work` on the machine's work queue, after the batch that is being applied."""
-        self._open_machines.used(self)
+        self._open_machines.mark_used(self)
         return await self._lane.submit(work)
 
     async def install(self, source: Path, meta: SnapshotMeta) -> None:
@@ -117,32 +117,32 @@ class Applier:
             self._queue.popleft()
         self.applied = max(self.applied, meta.index)
         changes.notify()
-        self.go_on()
+        self.resume()
 
     def halt(self) -> None:
-        """Stops applying after the current batch, until `go_on` or an install."""
+        """Stops applying after the current batch, until `resume` or an install."""
         self._halted = True
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         self._halted = False
         self._start_batch()
 
-    def rest(self) -> None:
+    def close_files(self) -> None:
         """Queues closing the machine's files, without waiting. The next use reopens them."""
         if not self._closed:
-            self._open_machines.closed(self)
+            self._open_machines.mark_closed(self)
             self._lane.submit(self.machine.rest).add_done_callback(self._on_files_closed)
 
     def close(self) -> None:
         """Stops applying, and closes the machine once its work queue is idle. It does not wait."""
         self._closed = True
-        self._open_machines.closed(self)
+        self._open_machines.mark_closed(self)
         self._queue.clear()
         if self._gathering is not None:
             self._gathering.cancel()
         self._lane.close(self.machine.close)
 
-    async def closed(self) -> None:
+    async def wait_closed(self) -> None:
         """Waits until `close` has finished closing the machine."""
         await self._lane.closed()
 
@@ -165,7 +165,7 @@ class Applier:
         if self._halted or self._running or self._installing or self._closed or self._pausing or not self._queue:
             return
         batch = self._pop_batch()
-        self._open_machines.used(self)
+        self._open_machines.mark_used(self)
         self._running = True
         self._soon = self._soon and bool(self._queue)
         self._batch_began = self._clock.monotonic()

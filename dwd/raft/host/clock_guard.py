@@ -91,13 +91,13 @@ class ClockGuard:
         for unwatch in self._unwatch:
             unwatch()
 
-    def on_suspicion(self, callback: Callable[[], None]) -> None:
+    def on_clock_jump(self, callback: Callable[[], None]) -> None:
         """Registers a callback for when the clock jumps and the peers should be polled immediately."""
         self._on_jump = callback
 
-    on_doubt = on_suspicion  # its name in 1.1
+    on_doubt = on_clock_jump  # its name in 1.1
 
-    def bars(self, now: float, *, leads: bool) -> bool:
+    def forbids_leading(self, now: float, *, leads: bool) -> bool:
         """Returns whether skew forbids campaigning or leading. A current leader gets time to transfer."""
         return self.off and (not leads or now >= self._off_since + HANDOVER_SECONDS)
 
@@ -110,21 +110,21 @@ class ClockGuard:
             ahead = self._trusted_offset_ms
         return int(ahead + self._clock.monotonic() * 1000)
 
-    def wants(self, node: NodeId) -> bool:
+    def should_poll(self, node: NodeId) -> bool:
         """Returns whether to poll the node: always, unless the local clock is trusted and the sample is recent."""
         sample = self._samples.get(node)
         trusted = not self.off and self._jumped_at is None and self._skew is not None and self._skew.right
         renew_seconds = RENEW_SECONDS + QUIET_SECONDS * self.is_quiet
         return not trusted or sample is None or self._clock.monotonic() - sample.asked_at >= renew_seconds
 
-    def heard(self, node: NodeId, unix_ms: int, *, asked_at: float, answered_at: float) -> None:
+    def record_sample(self, node: NodeId, unix_ms: int, *, asked_at: float, answered_at: float) -> None:
         """Records a peer's clock reading, taken between `asked_at` and `answered_at` (monotonic seconds)."""
         error = (answered_at - asked_at) * 500
         if error <= ERROR_MS_MAX and node in self._peers:
             middle = (answered_at + asked_at) * 500
             self._samples[node] = _Sample(ahead_ms=unix_ms - middle, error_ms=error, asked_at=asked_at)
 
-    def judge(self, peers: Iterable[NodeId]) -> None:
+    def evaluate_skew(self, peers: Iterable[NodeId]) -> None:
         """Reevaluates the skew. `peers` are the other nodes that vote in any of this node's groups."""
         now, ahead = self._clock.monotonic(), self._measure_offset()
         self._peers = frozenset(peers)

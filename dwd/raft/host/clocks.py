@@ -62,13 +62,13 @@ class ClockProbe:
 
     async def run(self) -> None:
         """Polls until canceled."""
-        self._guard.on_suspicion(self._on_clock_jump)
+        self._guard.on_clock_jump(self._on_clock_jump)
         while True:
             self._poll_now.clear()
             nodes = self._list_peers()
             self._check_skew(nodes)
             self._update_idle_state()
-            if due_nodes := [node for node in nodes if self._guard.wants(node)]:
+            if due_nodes := [node for node in nodes if self._guard.should_poll(node)]:
                 async with asyncio.TaskGroup() as polls:
                     for node in due_nodes:
                         _ = polls.create_task(self._ask(node))
@@ -108,27 +108,27 @@ class ClockProbe:
             unix_ms = await self._peers.unix_ms(node, seconds=ANSWER_SECONDS)
         except DwError:
             return  # the estimate goes without this sample
-        self._guard.heard(node, unix_ms, asked_at=asked_at, answered_at=self._clock.monotonic())
+        self._guard.record_sample(node, unix_ms, asked_at=asked_at, answered_at=self._clock.monotonic())
 
     def _check_skew(self, nodes: list[NodeId]) -> None:
         was_off = self._guard.off
-        self._guard.judge(nodes)
+        self._guard.evaluate_skew(nodes)
         if self._guard.off and not was_off:
             self._engine.quiet.resume()
             now = self._clock.monotonic()
             for group, replica in self._engine.replicas.items():
-                replica.heed_clock(now)
-                self._engine.stir(group)
+                replica.update_leader_eligibility(now)
+                self._engine.mark_ready(group)
                 if replica.soft.role is Role.LEADER:
                     self._engine.spawn(group, self._transfer_leadership(group), name="clock")
 
     async def _transfer_leadership(self, group: GroupId) -> None:
-        """Transfers leadership. On failure, wakes the replica so that it steps down (`ClockGuard.bars`)."""
+        """Transfers leadership. On failure, wakes the replica so that it steps down (`ClockGuard.forbids_leading`)."""
         try:
             _ = await self._hand_over(group, self._clock.monotonic() + HANDOVER_SECONDS)
         except DwError as error:
             _log.info("leadership transfer due to clock skew failed", group=group, error=error.message)
             replica = self._engine.replicas.get(group)
             if replica is not None:
-                replica.heed_clock(self._clock.monotonic())
-                self._engine.stir(group)
+                replica.update_leader_eligibility(self._clock.monotonic())
+                self._engine.mark_ready(group)

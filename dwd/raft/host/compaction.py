@@ -48,13 +48,13 @@ class Compaction:
         self._running: set[int] = set()
         self._not_before: dict[int, float] = {}
 
-    def due(self, replica: Replica, now: float, *, pinned: bool) -> bool:
+    def is_due(self, replica: Replica, now: float, *, pinned: bool) -> bool:
         """Returns whether to compact now. `pinned` means that the group retains old segments of an over-budget log."""
         group = replica.group
         if replica.quarantined is not None or group in self._running or now < self._not_before.get(group, now):
             return False
         applied = replica.applier.applied
-        first = replica.configurations_from()
+        first = replica.get_compacted_index()
         if pinned:
             return applied > first
         return (
@@ -82,7 +82,7 @@ class Compaction:
         finally:
             self._running.discard(group)
 
-    async def on_demand(self, replica: Replica) -> CompactionReport:
+    async def compact_now(self, replica: Replica) -> CompactionReport:
         """Compacts up to the durable state, keeping what responsive followers and outgoing snapshots need.
 
         A follower does not know its peers' progress, so it keeps nothing for them. Raises Busy or NoSpace.
@@ -95,11 +95,11 @@ class Compaction:
             durable = await replica.applier.run(replica.applier.machine.checkpoint)
             if durable is None:
                 raise Busy("raft.checkpoint_held_up", "a long-running read is blocking the checkpoint", group=group)
-            first, bytes_before = replica.configurations_from(), self._log.bytes_held(group)
+            first, bytes_before = replica.get_compacted_index(), self._log.bytes_held(group)
             await self._compact_to(replica, self._cap_for_followers(replica, _cap_for_witness(replica, durable)))
         finally:
             self._running.discard(group)
-        new_first = replica.configurations_from()
+        new_first = replica.get_compacted_index()
         return CompactionReport(
             group=group,
             first=LogIndex(new_first + 1),
@@ -109,16 +109,16 @@ class Compaction:
         )
 
     async def _compact_to(self, replica: Replica, index: LogIndex) -> None:
-        if index <= replica.configurations_from():
+        if index <= replica.get_compacted_index():
             return
         try:
             (entry, *_) = await self._log.read(replica.group, index, index, 1)
         except NotFound:
             return
-        if replica.closed or index <= replica.configurations_from():
+        if replica.closed or index <= replica.get_compacted_index():
             return
         position = position_at(replica.configurations, entry)
-        replica.compacted(position)
+        replica.record_compaction(position)
         await self._log.compact(replica.group, position)
         _log.info("log compacted", **replica.names(), index=index)
 
@@ -130,16 +130,16 @@ class Compaction:
             for peer in peers
             if peer.state is not ProgressState.SNAPSHOT and self._silence(replica.node_of(peer.replica)) < timeout
         ]
-        copied = self._copies.oldest(replica.group, sending=True)
+        copied = self._copies.find_oldest_index(replica.group, sending=True)
         return min([durable, *needed] if copied is None else [durable, copied, *needed])
 
     def _choose_index(self, replica: Replica, durable: LogIndex, *, pinned: bool) -> LogIndex:
         """Returns `durable` minus the tail kept for followers, which is limited in entries and estimated bytes."""
-        first = replica.configurations_from()
+        first = replica.get_compacted_index()
         entry_count = max(1, replica.core.status().last - first)
         mean_bytes = max(1, self._log.bytes_held(replica.group) // entry_count)
         trailing = min(self._options.trailing_entries, self._options.trailing_bytes // mean_bytes)
-        copied = self._copies.oldest(replica.group)
+        copied = self._copies.find_oldest_index(replica.group)
         index = durable - trailing if copied is None else min(durable - trailing, copied)
         if pinned:
             last_pinned = getattr(self._log, "last_pinned", lambda _: durable)  # a store written for 1.2 lacks it

@@ -28,8 +28,8 @@ from dwd.raft.snapshots.pages import (
     PAGE_BYTES,
     RANGE_BYTES,
     Extent,
-    differing,
-    grouped,
+    find_differing_extents,
+    group_into_chunks,
     read_extents,
     read_hashes,
     write_hashes,
@@ -123,7 +123,7 @@ class Copies:
             copy.users -= 1
             copy.idle_since = self._clock.monotonic()
 
-    def sending(self, group: GroupId, target: ReplicaId) -> SnapshotProgress | None:
+    def get_progress(self, group: GroupId, target: ReplicaId) -> SnapshotProgress | None:
         """Returns the progress of the transfer to `target`, or None if there is none."""
         transfer = self._transfers.get((group, target))
         if transfer is None:
@@ -135,7 +135,7 @@ class Copies:
             bytes_reused=transfer.bytes_reused,
         )
 
-    def oldest(self, group: GroupId, *, sending: bool = False) -> LogIndex | None:
+    def find_oldest_index(self, group: GroupId, *, sending: bool = False) -> LogIndex | None:
         """Returns the index of the group's oldest copy, whose receiver needs the log from there.
 
         With `sending`, only copies that are being transferred count.
@@ -254,8 +254,8 @@ def _resolve_range(request: SnapshotRequest, bytes_total: int) -> Extent:
 
 def _plan_chunks(request: SnapshotRequest, span: Extent, hashes: bytes) -> Iterator[list[Extent]]:
     """Returns the extents for each message. A receiver of the whole file expects contiguous chunks."""
-    extents = differing(span, hashes, request.page_hashes)
-    return grouped(extents) if request.ranged else ([extent] for extent in extents)
+    extents = find_differing_extents(span, hashes, request.page_hashes)
+    return group_into_chunks(extents) if request.ranged else ([extent] for extent in extents)
 
 
 def _write_copy(path: Path, make: MakeCopy) -> tuple[SnapshotMeta, int, bytes]:

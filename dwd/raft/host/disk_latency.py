@@ -47,11 +47,11 @@ class DiskLatency:
         """The number of consecutive checks that contradict the current status."""
         self.slow = False
 
-    def note(self, seconds: float, now: float) -> None:
+    def record_write(self, seconds: float, now: float) -> None:
         """Records the latency of one log write."""
         self._samples.append((now, seconds))
 
-    def heard(self, node: NodeId, seconds: float, now: float) -> None:
+    def record_peer_latency(self, node: NodeId, seconds: float, now: float) -> None:
         """Records the latency that a peer reports."""
         self._peers[node] = (now, seconds)
 
@@ -65,7 +65,7 @@ class DiskLatency:
         ordered = sorted(seconds for _, seconds in self._samples)
         return ordered[count - max(BAD_WRITES_MIN, -(-count // 100))]
 
-    def judge(self, now: float) -> bool:
+    def update_status(self, now: float) -> bool:
         """Runs one check, and returns whether the status changed."""
         own = self.sync_seconds(now)
         self._peers = {node: report for node, report in self._peers.items() if report[0] >= now - HEARD_SECONDS}

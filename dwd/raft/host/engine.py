@@ -30,7 +30,7 @@ from dwd.raft.host.disk_latency import DiskLatency
 from dwd.raft.host.hibernation import Hibernation
 from dwd.raft.host.persister import Persister
 from dwd.raft.host.quiet import QuietMode
-from dwd.raft.host.relays import vouched_for
+from dwd.raft.host.relays import iter_reported_nodes
 from dwd.raft.host.replica import Replica
 from dwd.raft.options import HostOptions
 from dwd.raft.telemetry import DROPPED, LOOP_LAG_SECONDS
@@ -89,7 +89,7 @@ class Engine:
         self._missed = 0
         self._wake = asyncio.Event()
         self.hibernation = Hibernation(
-            node=node, boot=boot, replicas=self.replicas, options=options, transport=transport, stir=self.stir
+            node=node, boot=boot, replicas=self.replicas, options=options, transport=transport, stir=self.mark_ready
         )
         self.quiet = QuietMode(node, self.replicas, self.hibernation, options)
         self.pulse = self.quiet.pulse
@@ -101,7 +101,7 @@ class Engine:
 
     def received(self, node: NodeId, group: GroupId, parcels: Sequence[Parcel]) -> None:
         self.contacts[node] = self._clock.monotonic()
-        self.hibernation.heard(node)
+        self.hibernation.record_contact(node)
         if self._inbox_size + len(parcels) > self._options.inbox_max:
             DROPPED.add(len(parcels), queue="inbox")
             return
@@ -111,17 +111,17 @@ class Engine:
             self.pulse.fire()  # before the loop runs, so the woken tasks' messages share a frame with the reply
         self._wake.set()
 
-    def unreachable(self, node: NodeId) -> None:
+    def report_unreachable(self, node: NodeId) -> None:
         self._unreachable.add(node)
         self._wake.set()
 
-    def nap(self, group: GroupId, node: NodeId, parcel: Nap | NapReply) -> None:
+    def handle_hibernation(self, group: GroupId, node: NodeId, parcel: Nap | NapReply) -> None:
         """Handles a request to hibernate, or the reply to one."""
         replica = self.replicas[group]
         if isinstance(parcel, Nap):
-            self.hibernation.asked(replica, node, parcel)
+            self.hibernation.receive_request(replica, node, parcel)
         else:
-            self.hibernation.answered(replica, parcel)
+            self.hibernation.receive_reply(replica, parcel)
 
     def wake(self, group: GroupId) -> None:
         """Resumes ticks and wakes the group from hibernation, ahead of a request."""
@@ -130,13 +130,13 @@ class Engine:
         if replica is not None:
             self.hibernation.wake(replica)
 
-    def stand_back(self, *, wanted: bool) -> None:
+    def avoid_leadership(self, *, wanted: bool) -> None:
         """Sets whether local replicas avoid leadership."""
         if wanted != self.standing_back:
             self.standing_back = wanted
             self.quiet.resume()
 
-    def stir(self, group: GroupId) -> None:
+    def mark_ready(self, group: GroupId) -> None:
         """Schedules the group for the loop's next iteration."""
         self._stirred.add(group)
         self._wake.set()
@@ -153,7 +153,7 @@ class Engine:
         names, hint = replica.names(), {"hint": reason.hint} if reason.hint else {}
         _log.critical("group stopped serving on this node", **names, error=str(reason), **hint, exc_info=error)
         self.broken[group] = Broken(replica=replica.id, error=reason, last=replica.core.status())
-        self.close_replica(replica, stopped(group))
+        self.close_replica(replica, make_stopped_error(group))
 
     def spawn(self, group: GroupId, work: Coroutine[Any, Any, None], *, name: str) -> None:
         """Starts background work whose errors stop only this group's replica."""
@@ -165,12 +165,12 @@ class Engine:
         replica.closed = True
         self.quiet.resume()
         replica.log_work.close()
-        self.hibernation.gone(replica)
+        self.hibernation.forget_replica(replica)
         replica.proposals.close(error)
         replica.reads.close(error)
         replica.handover.close(error)
         replica.joint_waits.close()
-        replica.leadership.changed(NodeId(0), replica.soft.term)
+        replica.leadership.set_leader(NodeId(0), replica.soft.term)
         replica.applier.close()
 
     # -- the loop -----------------------------------------------------------------------------------------------
@@ -240,8 +240,8 @@ class Engine:
             else:
                 self._guard(replica, partial(replica.receive, node, parcels))
                 self._stirred.add(group)
-                if replica.core.hears_of_others:
-                    self.contacts.update(dict.fromkeys(vouched_for(replica, parcels), self._clock.monotonic()))
+                if replica.core.uses_relays:
+                    self.contacts.update(dict.fromkeys(iter_reported_nodes(replica, parcels), self._clock.monotonic()))
         if self._unreachable:
             self._report_unreachable()
         self._advance_time()
@@ -253,19 +253,19 @@ class Engine:
 
     def _process_replica(self, replica: Replica) -> None:
         """Processes a replica's pending work, waking it from hibernation if necessary."""
-        if replica.dormant and replica.waits():
+        if replica.dormant and replica.has_pending_work():
             self.hibernation.wake(replica)
-        replica.pump()
+        replica.process_pending()
         if self.pulse.is_quiet:
-            self.quiet.inspect(replica, self._clock.monotonic())
+            self.quiet.resume_if_needed(replica, self._clock.monotonic())
 
     def _receive_node_messages(self, node: NodeId, parcels: Sequence[Parcel]) -> None:
         for parcel in parcels:
             if isinstance(parcel, Beat):
-                self.hibernation.beat(node, parcel)
+                self.hibernation.receive_beat(node, parcel)
                 self.quiet.receive(node, parcel)
             elif isinstance(parcel, Pace):
-                self.pace.heard(node, parcel.sync_us / 1_000_000, self._clock.monotonic())
+                self.pace.record_peer_latency(node, parcel.sync_us / 1_000_000, self._clock.monotonic())
 
     def _advance_time(self) -> None:
         if self.pulse.is_quiet:
@@ -294,7 +294,7 @@ class Engine:
         ticks = self.quiet.send_pulse(now)
         for node in self.hibernation.peers() - self.quiet.partners:  # the control leader vouches for them
             self.contacts[node] = now
-            self.hibernation.heard(node)
+            self.hibernation.record_contact(node)
         if not ticks:
             return
         self.hibernation.tick(now, is_pulse=True)
@@ -309,10 +309,10 @@ class Engine:
         self.quiet.resume()
         nodes, self._unreachable = self._unreachable, set()
         for node in nodes:
-            self.hibernation.unreachable(node)
+            self.hibernation.report_unreachable(node)
         for replica in tuple(self.replicas.values()):
             for node in nodes:
-                self._guard(replica, partial(replica.node_unreachable, node))
+                self._guard(replica, partial(replica.report_unreachable, node))
             self._stirred.add(replica.group)
 
     def _guard(self, replica: Replica, work: Callable[[], None]) -> None:
@@ -343,5 +343,5 @@ class Engine:
                 _log.info("operation failed on a removed replica", group=group, error=repr(error))
 
 
-def stopped(group: GroupId) -> Unavailable:
+def make_stopped_error(group: GroupId) -> Unavailable:
     return Unavailable("raft.replica_stopped", "this node stopped serving the group", group=group)

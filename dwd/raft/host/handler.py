@@ -28,7 +28,7 @@ class PeerHandler:
 
     def broken(self, node: NodeId) -> None:
         """Reports that the stream to or from `node` broke."""
-        self._engine.unreachable(node)
+        self._engine.report_unreachable(node)
 
     async def serve_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem, None]:
         """Streams a snapshot. Tells the core when the transfer completes or fails, so log replication can resume."""
@@ -50,7 +50,7 @@ class PeerHandler:
             wants_data = not request.ranged or request.length > 0
             whole = ended and (not request.ranged or request.offset + request.length >= total)
             if wants_data and (whole or not ended) and not replica.closed:
-                replica.snapshot_sent(request.target, ok=whole)
+                replica.report_snapshot_sent(request.target, ok=whole)
 
     async def prepare_replica(self, group: GroupId, replica: ReplicaId, *, witness: bool) -> None:
         await self._lifecycle.create(group, replica, witness=witness)

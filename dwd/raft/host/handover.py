@@ -65,7 +65,7 @@ class Handover:
             core.transfer_leadership(_require_replica_on(status, to))
         self._target = core.transferring
 
-    def leads(self, node: NodeId) -> None:
+    def report_new_leader(self, node: NodeId) -> None:
         """Resolves all waiting callers with the new leader's node."""
         for future in self._take_all():
             if not future.done():
@@ -113,7 +113,7 @@ class Handover:
 
 
 def _require_replica_on(status: NodeStatus, node: NodeId) -> ReplicaId:
-    member = status.configuration.on_node(node)
+    member = status.configuration.find_on_node(node)
     if member is None:
         raise NotFound("raft.no_member", "this node has no replica of the group")
     return member.replica
@@ -155,7 +155,7 @@ class JointWaits:
             if not future.done():
                 future.set_result(configuration)
 
-    def overdue(self, now: float) -> None:
+    def fail_overdue(self, now: float) -> None:
         for deadline, future in self._waiting:
             if deadline <= now and not future.done():
                 future.set_exception(
@@ -169,4 +169,4 @@ class JointWaits:
 
     def close(self) -> None:
         """Fails all waiters with OutcomeUnknown, since the change may complete without this replica."""
-        self.overdue(float("inf"))
+        self.fail_overdue(float("inf"))

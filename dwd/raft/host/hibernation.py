@@ -113,14 +113,14 @@ class Hibernation:
         self._boots: dict[NodeId, int] = {}
         self._digest_mismatches: Counter[NodeId] = Counter()
 
-    def rests(self, group: GroupId) -> bool:
+    def is_hibernating(self, group: GroupId) -> bool:
         return group in self._hibernating
 
     def peers(self) -> set[NodeId]:
         """Returns the nodes that share a hibernating group with this node, and so expect its node heartbeats."""
         return set(self._peers)
 
-    def hears_all_within(self, nodes: set[NodeId]) -> bool:
+    def are_peers_in_sync(self, nodes: set[NodeId]) -> bool:
         """Returns whether all peers are among `nodes`, were heard lately, and agree on which groups hibernate."""
         silence_max = 3 * self._options.heartbeat_ticks  # the transport may skip every other Beat
         return all(
@@ -134,7 +134,7 @@ class Hibernation:
 
     # -- what happens -------------------------------------------------------------------------------------------
 
-    def heard(self, node: NodeId) -> None:
+    def record_contact(self, node: NodeId) -> None:
         """Records contact with `node`, and wakes the groups that hibernated while it was down."""
         self._heard[node] = self._ticks
         if node in self._silent:
@@ -146,7 +146,7 @@ class Hibernation:
         for node in self._heard.keys() & nodes:
             self._heard[node] = min(self._heard[node], self._ticks - ticks)
 
-    def beat(self, node: NodeId, beat: Beat) -> None:
+    def receive_beat(self, node: NodeId, beat: Beat) -> None:
         previous_boot, self._boots[node] = self._boots.get(node), beat.boot
         if previous_boot not in (None, beat.boot):
             _log.info("peer node restarted", peer=hex_id(node))
@@ -160,13 +160,13 @@ class Hibernation:
             _log.info("leader's node lost track of hibernating groups", peer=hex_id(node))
             self._wake_where(lambda rest: rest.leader == node)
 
-    def unreachable(self, node: NodeId) -> None:
+    def report_unreachable(self, node: NodeId) -> None:
         """Wakes the groups that `node` leads. Its stream broke, so its process has probably died."""
         self._wake_where(lambda rest: rest.leader == node)
 
-    def asked(self, replica: Replica, node: NodeId, nap: Nap) -> None:
+    def receive_request(self, replica: Replica, node: NodeId, nap: Nap) -> None:
         """Answers the leader's request to hibernate, and hibernates if this replica is idle and caught up."""
-        agreed = not replica.waits() and replica.core.may_rest_behind(nap.source, nap.term, nap.index)
+        agreed = not replica.has_pending_work() and replica.core.may_quiesce_behind(nap.source, nap.term, nap.index)
         reply = NapReply(source=replica.id, target=nap.source, term=nap.term, index=nap.index, agreed=agreed)
         if agreed and replica.group not in self._hibernating:
             self._hibernate(replica, nap.source, nap.term, nap.index, leader=node, away=frozenset())
@@ -174,7 +174,7 @@ class Hibernation:
             self.wake(replica)
         self._transport.send(node, replica.group, [reply])
 
-    def answered(self, replica: Replica, reply: NapReply) -> None:
+    def receive_reply(self, replica: Replica, reply: NapReply) -> None:
         request, rest = self._requests.get(replica.group), self._hibernating.get(replica.group)
         if not reply.agreed:
             if (rest or request) and replica.soft.term == reply.term:
@@ -192,10 +192,10 @@ class Hibernation:
         if rest is None and not replica.dormant:
             return
         replica.dormant = False
-        replica.used()
+        replica.mark_used()
         if rest is not None and rest.leader:
             silent_ticks = max(silent_ticks, self._count_silent_ticks(rest.leader))
-        replica.core.woken(
+        replica.core.resume_ticks(
             silent_ticks=silent_ticks, alive=self._select_members(replica, lambda n: n not in self._silent)
         )
         self._stir(replica.group)
@@ -206,7 +206,7 @@ class Hibernation:
             awake = NapReply(source=replica.id, target=rest.led_by, term=rest.term, index=rest.index, agreed=False)
             self._transport.send(rest.leader, replica.group, [awake])
 
-    def gone(self, replica: Replica) -> None:
+    def forget_replica(self, replica: Replica) -> None:
         """Forgets a replica that has stopped."""
         self._forget(replica.group)
         replica.dormant = False
@@ -248,11 +248,11 @@ class Hibernation:
         return self._ticks - self._heard.get(node, 0)
 
     def _ask(self, replica: Replica) -> None:
-        if replica.group in self._options.always_awake or replica.waits() or replica.absent:
+        if replica.group in self._options.always_awake or replica.has_pending_work() or replica.absent:
             return
         dead_ticks = DEAD_TIMEOUTS * self._options.election_ticks
         away = self._select_members(replica, lambda node: self._count_silent_ticks(node) > dead_ticks)
-        if not replica.core.may_rest(away):
+        if not replica.core.may_quiesce(away):
             return
         term, index = replica.soft.term, replica.applier.applied
         others = {m.replica: m.node for m in _get_configuration(replica).members if m.replica != replica.id}
@@ -270,7 +270,7 @@ class Hibernation:
     def _finish_request(self, replica: Replica, request: _HibernationRequest) -> None:
         """Hibernates the leader after all members agreed. As a precaution, it checks again for pending work."""
         del self._requests[replica.group]
-        if replica.waits() or not replica.core.may_rest(request.away):
+        if replica.has_pending_work() or not replica.core.may_quiesce(request.away):
             self.wake(replica)
             return
         away = frozenset(m.node for m in _get_configuration(replica).members if m.replica in request.away)
@@ -302,7 +302,7 @@ class Hibernation:
                 self._heard.setdefault(node, self._ticks)
         replica.dormant = True
         replica.core.forget_entries()
-        replica.applier.rest()
+        replica.applier.close_files()
         HIBERNATIONS.add(1, to="resting")
 
     # -- bookkeeping --------------------------------------------------------------------------------------------

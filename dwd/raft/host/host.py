@@ -24,7 +24,7 @@ from dwd.raft.host.clocks import ClockProbe, PeerClocks
 from dwd.raft.host.compaction import Compaction
 from dwd.raft.host.context import HostContext, RejectionLog
 from dwd.raft.host.copies import Copies
-from dwd.raft.host.engine import Engine, stopped
+from dwd.raft.host.engine import Engine, make_stopped_error
 from dwd.raft.host.handler import PeerHandler
 from dwd.raft.host.host_view import HostView
 from dwd.raft.host.leadership import Leadership
@@ -33,11 +33,11 @@ from dwd.raft.host.persister import Persister
 from dwd.raft.host.proposals import ProposalBody
 from dwd.raft.host.quarantine import Quarantines
 from dwd.raft.host.reads import BOOT_BITS
-from dwd.raft.host.replica import Replica, quarantined
+from dwd.raft.host.replica import Replica, make_quarantined_error
 from dwd.raft.host.shutdown import hand_over_all
 from dwd.raft.host.slow_disk import SlowDisk
 from dwd.raft.host.submit import submit
-from dwd.raft.host.transfers import Transfers, empty
+from dwd.raft.host.transfers import Transfers, clean_snapshot_directory
 from dwd.raft.options import HostOptions
 from dwd.raft.ports import Applied, LogStore, StateMachine
 from dwd.raft.status import CompactionReport
@@ -98,7 +98,7 @@ class Host(HostView):
             clock,
             self._tasks,
             in_flight_max=options.writes_in_flight,
-            stir=self._engine.stir,
+            stir=self._engine.mark_ready,
             pace=self._engine.pace,
         )
         self._copies, self._transfers = self._build_snapshot_io(lanes if bulk is None else bulk, rng)
@@ -179,16 +179,16 @@ class Host(HostView):
             persister=self._persister,
             transport=self._transport,
             spawn=engine.spawn,
-            nap=engine.nap,
-            stir=engine.stir,
+            nap=engine.handle_hibernation,
+            stir=engine.mark_ready,
             fail=engine.fail,
             fetch_snapshot=self._fetch_snapshot,
         )
 
     async def start(self) -> None:
         """Recovers all groups in the log, opens their state machines, and starts the transport and the loop."""
-        await self._lanes.run(partial(empty, self._snapshots))
-        self._transfers.keep_remains()
+        await self._lanes.run(partial(clean_snapshot_directory, self._snapshots))
+        self._transfers.adopt_partial_downloads()
         await self._lifecycle.recover()
         await self._transport.start(PeerHandler(self._engine, self._copies, self._lifecycle))
         _ = self._tasks.spawn(self._engine.run(self._persister), name="loop")
@@ -196,7 +196,7 @@ class Host(HostView):
         if self._probe is not None:
             _ = self._tasks.spawn(self._probe.run(), name="clocks")
 
-    async def depart(self) -> None:
+    async def drain_leaderships(self) -> None:
         """Transfers all leaderships within `hand_over_seconds`, and declines new ones. Replicas keep running."""
         if self._options.hand_over_seconds and not (self._fatal or self._engine.departing):
             self._engine.departing = True
@@ -208,13 +208,13 @@ class Host(HostView):
         The transport closes first, so that a stopping node does not report its replicas as missing.
         """
         if hand_over:
-            await self.depart()
+            await self.drain_leaderships()
         self._stopped = True
         self._slow_disk.close()
         await self._transport.close()
         await self._tasks.close()
         for group in tuple(self._engine.replicas):
-            self._engine.close_replica(self._engine.replicas.pop(group), stopped(group))
+            self._engine.close_replica(self._engine.replicas.pop(group), make_stopped_error(group))
         await self._lifecycle.close()
         self._guard.close()
 
@@ -228,7 +228,7 @@ class Host(HostView):
         """Bootstraps a group with an initial state, unless the group already exists here. `make` runs on `lanes`,
         stores that state durably and returns its position. All initial voters must make the same state.
         """
-        await self._lifecycle.found(group, replica, make)
+        await self._lifecycle.bootstrap_with_state(group, replica, make)
 
     async def propose(self, group: GroupId, payload: bytes, *, deadline: float) -> Applied:
         """Replicates a command and returns the state machine's result.
@@ -246,10 +246,10 @@ class Host(HostView):
         """
         replica = self._replica(group)
         if replica.quarantined is not None:
-            raise quarantined(group)
+            raise make_quarantined_error(group)
         future: asyncio.Future[LogIndex] = asyncio.get_running_loop().create_future()
         replica.reads.add(deadline, future)
-        self._engine.stir(group)
+        self._engine.mark_ready(group)
         with tracing.span("raft.read_index", group=group):
             return await future
 
@@ -282,7 +282,7 @@ class Host(HostView):
         self._engine.wake(group)
         future: asyncio.Future[NodeId] = asyncio.get_running_loop().create_future()
         replica.handover.begin(replica.core, to, deadline, future)
-        self._engine.stir(group)
+        self._engine.mark_ready(group)
         return await future
 
     async def quarantine(self, group: GroupId, reason: str) -> None:
@@ -296,7 +296,7 @@ class Host(HostView):
         """Runs a short `work` on the state machine's queue, between batches. Raises NotFound, Unavailable, or whatever
         `work` raises. Corrupt also stops the replica, and StorageFailed stops the node.
         """
-        return await self._quarantines.examine(self._replica(group), work)
+        return await self._quarantines.run_on_machine(self._replica(group), work)
 
     def set_alarm(self, group: GroupId, alarm: str | None) -> None:
         """Reports a fault that the cluster cannot repair by itself in the group's status. None clears it."""
@@ -321,7 +321,7 @@ class Host(HostView):
         Raises Busy (a long reader keeps the checkpoint from finishing, or a compaction is under way), NoSpace,
         Unavailable, NotFound (no such group here).
         """
-        return await self._compaction.on_demand(self._replica(group))
+        return await self._compaction.compact_now(self._replica(group))
 
     async def force_sole_voter(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None:
         """Makes the local replica the only voter, with its log up to `last`. This bypasses Raft, so it is only for
@@ -332,9 +332,9 @@ class Host(HostView):
 
     reseat = force_sole_voter  # its name in 1.1
 
-    def stand_back(self, *, wanted: bool) -> None:
+    def avoid_leadership(self, *, wanted: bool) -> None:
         """Makes local replicas decline transfers and campaign last. They still win if no other voter can."""
-        self._engine.stand_back(wanted=wanted)
+        self._engine.avoid_leadership(wanted=wanted)
 
     def note_poor_links(self) -> None:
         """Makes this node transfer its leaderships and avoid new ones for a while."""
@@ -343,12 +343,12 @@ class Host(HostView):
     def fail_waiting(self) -> None:
         """Fails all pending proposals and reads before a shutdown, since their quorum may already be gone."""
         for group, replica in self._engine.replicas.items():
-            replica.proposals.close(stopped(group))
-            replica.reads.close(stopped(group))
+            replica.proposals.close(make_stopped_error(group))
+            replica.reads.close(make_stopped_error(group))
 
     def give_up(self, group: GroupId) -> None:
         """Allows the local replica to be replaced at any time, because the group continues without it."""
-        self._lifecycle.give_up(group)
+        self._lifecycle.abandon_replica(group)
 
     async def _propose(self, group: GroupId, body: ProposalBody, deadline: float) -> Applied:
         replica = self._replica(group)
@@ -357,7 +357,7 @@ class Host(HostView):
     def _replica(self, group: GroupId) -> Replica:
         """Returns the group's replica. Raises NotFound, or Unavailable if it is broken or stopping."""
         if self._stopped or group in self._engine.broken:
-            raise stopped(group)
+            raise make_stopped_error(group)
         replica = self._engine.replicas.get(group)
         if replica is not None:
             return replica
@@ -377,13 +377,13 @@ class Host(HostView):
         self._ticks += 1
         if self._ticks % HOUSEKEEPING_TICKS:
             return
-        self._slow_disk.look(now)
+        self._slow_disk.check_latency(now)
         self._copies.sweep()
         self._transfers.sweep()
         pinning = set(self._log.pinning())
         for group, replica in self._engine.replicas.items():
             pinned = group in pinning
-            if self._compaction.due(replica, now, pinned=pinned):
+            if self._compaction.is_due(replica, now, pinned=pinned):
                 self._engine.spawn(group, self._compaction.compact(replica, now, pinned=pinned), name="compact")
 
     def _on_task_failure(self, name: str, error: BaseException) -> None:

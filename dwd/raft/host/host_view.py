@@ -77,7 +77,7 @@ class HostView:
 
     def hibernates(self, group: GroupId) -> bool:
         """Returns whether the group is idle and hibernating on this node."""
-        return self._engine.hibernation.rests(group)
+        return self._engine.hibernation.is_hibernating(group)
 
     @property
     def pulse(self) -> Pulse:
@@ -102,12 +102,12 @@ class HostView:
     def full(self) -> tuple[str, float] | None:
         """Returns why the disk counts as full and for how many seconds, or None."""
         reported = self._reported_full
-        return self.out_of_space() or (reported and (reported[0], self._clock.monotonic() - reported[1]))
+        return self.get_space_blockage() or (reported and (reported[0], self._clock.monotonic() - reported[1]))
 
-    def out_of_space(self) -> tuple[str, float] | None:
+    def get_space_blockage(self) -> tuple[str, float] | None:
         """Returns why and for how many seconds a full disk has blocked the log or a state machine, or None."""
         for replica in self._engine.replicas.values():
-            blocked = replica.hindered_since()
+            blocked = replica.get_write_blockage()
             if blocked is not None and isinstance(blocked[0], NoSpace):
                 return blocked[0].message, self._clock.monotonic() - blocked[1]
         return None
@@ -150,7 +150,7 @@ class HostView:
         """Returns the log disk's latency, and whether it is too slow for this node to lead."""
         return self._engine.pace.status(self._clock.monotonic())
 
-    def watched(self) -> ExitStack:
+    def register_gauges(self) -> ExitStack:
         """Registers gauges for all local replicas until the result is closed. Reading them wakes no group."""
         replicas = self._engine.replicas
 
@@ -160,7 +160,7 @@ class HostView:
 
         def apply_lags() -> Reading:
             return [
-                (max(0, replica.core.commit() - replica.applier.applied), {"group": group})
+                (max(0, replica.core.get_commit_index() - replica.applier.applied), {"group": group})
                 for group, replica in replicas.items()
                 if not replica.witness
             ]

@@ -58,7 +58,7 @@ class Installs:
     def under_way(self) -> bool:
         return self._held is not None or self._replacing
 
-    def holds(self, effects: Effects) -> bool:
+    def defer_if_installing(self, effects: Effects) -> bool:
         """Defers `effects` if an install is running, and returns whether it did."""
         if self._held is None:
             return False
@@ -66,7 +66,7 @@ class Installs:
         return True
 
     @contextmanager
-    def offering(self, snapshot: SnapshotMeta, path: Path) -> Iterator[None]:
+    def provide_file(self, snapshot: SnapshotMeta, path: Path) -> Iterator[None]:
         """Makes the file available to `begin` within the block, and deletes it if no install starts."""
         self._fetched = (snapshot, path)
         try:
@@ -77,7 +77,7 @@ class Installs:
                 path.unlink(missing_ok=True)
 
     def begin(self, effects: Effects, snapshot: SnapshotMeta, *, witness: bool) -> None:
-        """Starts installing the file passed to `offering`. A witness needs no file."""
+        """Starts installing the file passed to `provide_file`. A witness needs no file."""
         fetched = (snapshot, Path()) if witness else self._fetched
         if fetched is None or fetched[0] != snapshot:
             raise InvariantViolation("the core installs a snapshot that was not fetched", group=self._group)

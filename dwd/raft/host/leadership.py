@@ -43,7 +43,7 @@ class Leadership:
 
         return unwatch
 
-    def changed(self, node: NodeId, term: Term) -> bool:
+    def set_leader(self, node: NodeId, term: Term) -> bool:
         """Notifies watchers if the leader or term changed, and returns whether it did."""
         if (node, term) == (self.node, self.term):
             return False

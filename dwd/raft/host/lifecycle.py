@@ -30,14 +30,14 @@ from dwd.raft.core.types import (
 )
 from dwd.raft.host.applier import Applier
 from dwd.raft.host.context import HostContext
-from dwd.raft.host.engine import Broken, Engine, stopped
+from dwd.raft.host.engine import Broken, Engine, make_stopped_error
 from dwd.raft.host.leadership import Leadership
 from dwd.raft.host.open_machines import OpenMachines
 from dwd.raft.host.recovery import configurations, reconcile
 from dwd.raft.host.replica import Replica
 from dwd.raft.host.witness_machine import WitnessMachine
 from dwd.raft.ports import Doubt, LogWrite, RecoveredLog, StateMachine
-from dwd.raft.quorum_loss.sole_voter import settle
+from dwd.raft.quorum_loss.sole_voter import apply_sole_voter_state
 from dwd.runtime.serial import Lane, Lanes
 
 _log = structlog.get_logger("dwd.raft")
@@ -83,7 +83,7 @@ class Lifecycle:
         self._context.log.release_recovered()
 
     async def bootstrap(self, group: GroupId, configuration: Configuration) -> None:
-        member = configuration.on_node(self._context.node)
+        member = configuration.find_on_node(self._context.node)
         if member is None:
             raise InvalidArgument("raft.bootstrap", "the initial configuration has no member on this node", group=group)
         async with self._get_lock(group):
@@ -94,7 +94,7 @@ class Lifecycle:
                 await self._require_no_data(group)
             await self._begin(group, member.replica, FIRST_HARD_STATE, (first_entry(configuration),), witness=witness)
 
-    async def found(self, group: GroupId, replica: ReplicaId, make: Callable[[], SnapshotMeta]) -> None:
+    async def bootstrap_with_state(self, group: GroupId, replica: ReplicaId, make: Callable[[], SnapshotMeta]) -> None:
         """Creates a group with an initial state.
 
         The state is durable before the log records the group. State left by a crash in between is discarded.
@@ -111,7 +111,7 @@ class Lifecycle:
                 self._unopened[group] = _describe_reset_log(write)
             await self._open(self._unopened[group])
             del self._unopened[group]
-            self._engine.replicas[group].core.hurry()
+            self._engine.replicas[group].core.campaign_early()
 
     async def create(self, group: GroupId, replica: ReplicaId, *, witness: bool = False) -> None:
         async with self._get_lock(group):
@@ -151,18 +151,20 @@ class Lifecycle:
                 return
             broken = self._engine.broken.get(group)
             if present is not None:
-                broken = Broken(replica=present.id, error=stopped(group), last=present.core.status())
+                broken = Broken(replica=present.id, error=make_stopped_error(group), last=present.core.status())
                 _ = self._engine.replicas.pop(group)
                 self._engine.broken[group] = broken
-                self._engine.close_replica(present, stopped(group))
-                await present.applier.closed()
+                self._engine.close_replica(present, make_stopped_error(group))
+                await present.applier.wait_closed()
             if broken is None:
                 raise NotFound("raft.no_group", "this node has no replica of the group", group=group)
             self._context.persister.forget(group)
             lane = self._lanes.lane(f"group-{group}")
             machine = await lane.submit(partial(self._machines, group))
             try:
-                write = await settle(machine, lane, self._context.log, group=group, last=last, voter=voter, term=term)
+                write = await apply_sole_voter_state(
+                    machine, lane, self._context.log, group=group, last=last, voter=voter, term=term
+                )
                 await self._context.log.write([write])
             finally:
                 lane.close(machine.close)
@@ -171,7 +173,7 @@ class Lifecycle:
 
     reseat = force_sole_voter  # its name in 1.1
 
-    def give_up(self, group: GroupId) -> None:
+    def abandon_replica(self, group: GroupId) -> None:
         """Allows the local replica to be replaced at any time, because the group continues without it."""
         self._given_up.add(group)
 
@@ -306,8 +308,8 @@ class Lifecycle:
         self._engine.broken.pop(group, None)
         self._unopened.pop(group, None)
         if replica is not None:
-            self._engine.close_replica(replica, stopped(group))
-            await replica.applier.closed()
+            self._engine.close_replica(replica, make_stopped_error(group))
+            await replica.applier.wait_closed()
         self._context.persister.forget(group)
         await self._context.log.drop(group)
         await self._lanes.run(partial(self._discard_machine, group))

@@ -53,7 +53,7 @@ class LogWork:
                 self.writes += 1
                 self._context.persister.queue(None, partial(self._on_durable, effects))
         else:
-            self._core.persisted(effects.write)
+            self._core.report_persisted(effects.write)
             if effects.messages_durable:
                 self._routes.send(effects.messages_durable)
 
@@ -68,7 +68,7 @@ class LogWork:
         if effects.messages_durable:
             self._routes.send(effects.messages_durable)
         try:
-            self._core.persisted(effects.write)
+            self._core.report_persisted(effects.write)
         except (InvariantViolation, Corrupt) as error:
             self._context.fail(self._group, error)
         else:
@@ -84,5 +84,5 @@ class LogWork:
             except Busy:  # out of file descriptors: retry, because the follower needs exactly these entries
                 await asyncio.sleep(FETCH_RETRY_SECONDS)
         if entries is not None and not self._closed:
-            self._core.fetched(fetch.target, entries)
+            self._core.supply_entries(fetch.target, entries)
             self._context.stir(self._group)

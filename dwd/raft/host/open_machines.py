@@ -24,7 +24,7 @@ class OpenMachines:
     def __len__(self) -> int:
         return len(self._open)
 
-    def used(self, machine: Evictable) -> None:
+    def mark_used(self, machine: Evictable) -> None:
         """Marks a machine as recently used, and closes the least recently used ones above the limit."""
         self._open[id(machine)] = machine
         self._open.move_to_end(id(machine))
@@ -32,5 +32,5 @@ class OpenMachines:
             _, oldest = self._open.popitem(last=False)
             oldest.rest()
 
-    def closed(self, machine: Evictable) -> None:
+    def mark_closed(self, machine: Evictable) -> None:
         self._open.pop(id(machine), None)

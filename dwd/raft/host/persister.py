@@ -57,7 +57,7 @@ class _Batch:
 class Persister:
     """Writes one host's log. A failed write is reported through `tasks`.
 
-    Groups that `admits` turned away are woken when there is capacity. `refusal` is set while the log's disk is full.
+    Groups that `try_admit` turned away are woken when there is capacity. `refusal` is set while the log's disk is full.
     """
 
     def __init__(
@@ -103,7 +103,7 @@ class Persister:
         for batch in (*self._in_flight, *self._pending):
             batch.writes = [write for write in batch.writes if write.group != group]
 
-    def admits(self, group: GroupId) -> bool:
+    def try_admit(self, group: GroupId) -> bool:
         """Returns whether there is capacity for new proposals. If not, `group` is woken once there is."""
         if self._has_room():
             return True
@@ -120,7 +120,7 @@ class Persister:
             else:
                 self._finish_batch(batch, _WriteState.DURABLE)
 
-    def written(self, group: GroupId, index: LogIndex) -> tuple[float, float] | None:
+    def get_write_times(self, group: GroupId, index: LogIndex) -> tuple[float, float] | None:
         """Returns the start and end time of the entry's write, for tracing, or None if the write is not recent."""
         for written_group, first, last, began, ended in reversed(self._recent):
             if written_group == group and first <= index <= last:
@@ -156,7 +156,7 @@ class Persister:
             if write.entries:
                 self._recent.append((write.group, write.entries[0].index, write.entries[-1].index, began, now))
         if self._pace is not None:
-            self._pace.note(now - began, now)
+            self._pace.record_write(now - began, now)
         self._finish_batch(batch, _WriteState.DURABLE)
 
     def _refuse(self, error: NoSpace | Busy) -> None:

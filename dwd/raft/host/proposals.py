@@ -89,16 +89,16 @@ class Proposals:
                 limit=self._limit,
             )
 
-    def waiting(self) -> bool:
+    def has_waiting(self) -> bool:
         return bool(self._waiting)
 
-    def round_due(self) -> bool:
+    def is_round_due(self) -> bool:
         """Returns whether the waiting proposals should go to the core now."""
         if not (self._uncommitted or self._handed):
             return bool(self._waiting)
         return len(self._waiting) >= ROUND_COUNT or self._waiting_bytes >= ROUND_BYTES
 
-    def hand_over(self, count_max: int) -> list[Proposal]:
+    def take_batch(self, count_max: int) -> list[Proposal]:
         """Assigns IDs to the next proposals and returns them, skipping canceled or expired ones."""
         batch: list[Proposal] = []
         waiting = self._waiting
@@ -124,7 +124,7 @@ class Proposals:
         self._waiting.clear()
         self._waiting_bytes = 0
 
-    def accepted(self, answers: Iterable[Accepted]) -> None:
+    def record_accepted(self, answers: Iterable[Accepted]) -> None:
         for answer in answers:
             proposal = self._handed.pop(answer.proposal, None)
             if proposal is not None:
@@ -132,12 +132,12 @@ class Proposals:
                 self._placed[answer.index] = proposal
                 self._uncommitted = answer.index
 
-    def committed(self, index: LogIndex) -> None:
+    def record_commit(self, index: LogIndex) -> None:
         """Records the commit index. The next round may start once the current one is committed."""
         if index >= self._uncommitted:
             self._uncommitted = LogIndex(0)
 
-    def refused(self, answers: Iterable[Refused]) -> None:
+    def fail_refused(self, answers: Iterable[Refused]) -> None:
         for answer in answers:
             proposal = self._handed.pop(answer.proposal, None)
             if proposal is not None:
@@ -157,14 +157,14 @@ class Proposals:
             else:
                 proposal.fail(_make_overwritten_error(self._group))
 
-    def lost_leadership(self) -> None:
+    def fail_appended(self) -> None:
         """Fails appended proposals with OutcomeUnknown, since the next leader may still commit them."""
         placed, self._placed = self._placed, {}
         self._uncommitted = LogIndex(0)
         for proposal in placed.values():
             proposal.fail(_make_unknown_error(self._group, "leadership was lost before the command was committed"))
 
-    def overdue(self, now: float) -> None:
+    def fail_overdue(self, now: float) -> None:
         """Fails expired proposals. An appended one stays in the log, but no longer counts toward the limit."""
         for proposal in self._waiting:
             if proposal.deadline <= now:
@@ -179,7 +179,7 @@ class Proposals:
 
         Proposals already given to the core may have been sent, so they fail with OutcomeUnknown instead.
         """
-        self.lost_leadership()
+        self.fail_appended()
         for proposal in self._handed.values():
             proposal.fail(
                 _make_unknown_error(self._group, "the replica stopped while the command was being written to the log")

@@ -45,9 +45,9 @@ class Quarantines:
             )
         replica.applier.halt()
         try:
-            await self.examine(replica, lambda machine: machine.quarantine(reason))
+            await self.run_on_machine(replica, lambda machine: machine.quarantine(reason))
         except (NoSpace, Busy):
-            replica.applier.go_on()
+            replica.applier.resume()
             raise
         if replica.closed or replica.quarantined is not None:
             return
@@ -55,7 +55,7 @@ class Quarantines:
         _log.error("replica is quarantined", **replica.names(), reason=reason)
         replica.begin_quarantine(reason)
 
-    async def examine(self, replica: Replica, work: Callable[[StateMachine], T]) -> T:
+    async def run_on_machine(self, replica: Replica, work: Callable[[StateMachine], T]) -> T:
         """Runs `work` on the state machine and propagates its errors.
 
         Corrupt also stops the replica, and StorageFailed stops the node.

@@ -101,7 +101,7 @@ class QuietMode:
         elif self._is_idle():
             self._idle_nodes.add(node)
 
-    def inspect(self, replica: Replica, now: float) -> None:
+    def resume_if_needed(self, replica: Replica, now: float) -> None:
         """Resumes ticks if a replica that just ran needs them. Control group reads work without ticks."""
         if not self._is_steady(replica):
             self.resume()
@@ -145,8 +145,8 @@ class QuietMode:
             return True
         if replica.group != CONTROL_GROUP and (replica.used_at >= self.ticked_at or len(replica.reads)):
             return False
-        is_impaired = replica.quarantined is not None or replica.absent or replica.hindrance() is not None
-        return not (is_impaired or replica.proposals.waiting()) and replica.core.is_steady()
+        is_impaired = replica.quarantined is not None or replica.absent or replica.get_write_error() is not None
+        return not (is_impaired or replica.proposals.has_waiting()) and replica.core.is_steady()
 
     def _refresh_partners(self) -> bool:
         """Updates `partners`. Returns whether the control leader is unchanged and watches all hibernation peers.
@@ -159,7 +159,7 @@ class QuietMode:
         others = {member.node for member in control.configurations[-1][1].members} - {self._node}
         previous, self._leader = self._leader, control.leadership.node
         self.partners = others if self._leader == self._node else others & {self._leader}
-        return previous == self._leader != NO_NODE and self._hibernation.hears_all_within(others)
+        return previous == self._leader != NO_NODE and self._hibernation.are_peers_in_sync(others)
 
     def _count_silence(self, late: Collection[NodeId]) -> None:
         """Counts the time since the last pulse as silence of the late nodes, unless that could break a lease."""

@@ -57,10 +57,10 @@ class Reads:
         self._count += 1
         self._arrived.append(_Read(deadline, future))
 
-    def waiting(self) -> bool:
+    def has_waiting(self) -> bool:
         return bool(self._arrived)
 
-    def await_applying(self) -> bool:
+    def is_awaiting_apply(self) -> bool:
         """Returns whether any read is waiting for the state machine to reach its read index."""
         return bool(self._applying)
 
@@ -74,7 +74,7 @@ class Reads:
         self._arrived = []
         return read
 
-    def ready(self, answers: Iterable[ReadReady], applied: LogIndex) -> None:
+    def record_read_indexes(self, answers: Iterable[ReadReady], applied: LogIndex) -> None:
         for answer in answers:
             batch = self._rounds.pop(answer.read, None)
             if batch is None:
@@ -84,7 +84,7 @@ class Reads:
             else:
                 heapq.heappush(self._applying, (answer.index, answer.read, batch[1]))
 
-    def refused(self, answers: Iterable[ReadRefused]) -> None:
+    def fail_refused(self, answers: Iterable[ReadRefused]) -> None:
         for answer in answers:
             batch = self._rounds.pop(answer.read, None)
             if batch is not None:
@@ -94,7 +94,7 @@ class Reads:
         while self._applying and self._applying[0][0] <= index:
             self._resolve(heapq.heappop(self._applying)[2], index)
 
-    def overdue(self, now: float) -> None:
+    def fail_overdue(self, now: float) -> None:
         """Fails expired reads, and drops the rounds that have no readers left."""
         if not self._count:
             return

@@ -16,7 +16,7 @@ NEIGHBOURS = 4
 """A learner in a tree compares its clock with this many members, as one of five voters would."""
 
 
-def vouched_for(replica: Replica, parcels: Sequence[Parcel]) -> Iterator[NodeId]:
+def iter_reported_nodes(replica: Replica, parcels: Sequence[Parcel]) -> Iterator[NodeId]:
     """Yields the nodes that these relayed messages report as alive: the leader and downstream learners."""
     for parcel in parcels:
         if isinstance(parcel, Heartbeat) and parcel.leader != NO_REPLICA:

@@ -1,6 +1,6 @@
 """Connects one replica's core, state machine and waiting callers, and carries out the core's `Effects`.
 
-Everything runs on the event loop. The engine calls `pump`, `receive` and `tick`, and an exception there stops only this
+Everything runs on the event loop. The engine calls `process_pending`, `receive` and `tick`, and an exception there stops only this
 replica. I/O completions only notify the core and wake the engine.
 """
 
@@ -98,65 +98,65 @@ class Replica:
             if self._nodes.get(parcel.source, node) != node:
                 self._context.rejections.note(WRONG_NODE, group=self.group, source=parcel.source, node=node)
             elif parcel.target != self.id:
-                self._routes.refuse(node, parcel)
+                self._routes.reply_absent(node, parcel)
             elif isinstance(parcel, Absent):
                 self._note_absence(parcel)
             elif isinstance(parcel, Nap | NapReply):
                 self._context.nap(self.group, node, parcel)
             elif not isinstance(parcel, Beat | Pace):
-                self._routes.heard(parcel.source, node)
+                self._routes.record_route(parcel.source, node)
                 if self.absent:
                     self.absent.pop(parcel.source, None)
                 if parcel.source == self.soft.leader or (isinstance(parcel, Heartbeat) and parcel.leader):
                     self.heard_leader = self._context.clock.monotonic()
                 if isinstance(parcel, ReadRequest):
-                    self.used()
+                    self.mark_used()
                 self.core.step(parcel)
 
-    def waits(self) -> bool:
+    def has_pending_work(self) -> bool:
         """Returns whether the replica has pending work."""
         return bool(
-            self.reads.waiting()
-            or self.proposals.waiting()
+            self.reads.has_waiting()
+            or self.proposals.has_waiting()
             or self.core.has_effects()
             or self.log_work.writes
             or self.installs.under_way
             or self.quarantined is not None
         )
 
-    def used(self) -> None:
+    def mark_used(self) -> None:
         """Records activity, which postpones hibernation."""
         self.used_at = self._context.clock.monotonic()
 
     def tick(self, now: float, missed: int) -> None:
-        self.heed_clock(now)
+        self.update_leader_eligibility(now)
         self.core.allow_relays(allowed=self.applier.machine.version() >= self._context.options.relay_version)
         if self.soft.role is Role.LEADER:
             self.led_at = now
         if self.quarantined is not None:
             self._request_snapshot()
         late = (self._context.pace.slow or self._context.standing_back()) and self.soft.role is not Role.LEADER
-        self.core.tick(hindered=late or self.hindrance() is not None, missed=missed)
-        self.proposals.overdue(now)
+        self.core.tick(hindered=late or self.get_write_error() is not None, missed=missed)
+        self.proposals.fail_overdue(now)
         self.handover.tick(now, self.core)
-        self.joint_waits.overdue(now)
-        self.reads.overdue(now)
+        self.joint_waits.fail_overdue(now)
+        self.reads.fail_overdue(now)
 
-    def pump(self) -> None:
+    def process_pending(self) -> None:
         """Passes pending requests to the core and performs its effects, until no effects remain."""
         while True:
-            if self.proposals.waiting():
-                hindrance = self.hindrance()
+            if self.proposals.has_waiting():
+                hindrance = self.get_write_error()
                 if hindrance is not None:
                     self.proposals.refuse_waiting(hindrance)
                 elif (
                     self.core.transferring == NO_REPLICA
-                    and self.proposals.round_due()
-                    and self._context.persister.admits(self.group)
+                    and self.proposals.is_round_due()
+                    and self._context.persister.try_admit(self.group)
                 ):
-                    self._propose(self.proposals.hand_over(self._context.options.propose_batch_max))
-            if self.reads.waiting():
-                self.used()
+                    self._propose(self.proposals.take_batch(self._context.options.propose_batch_max))
+            if self.reads.has_waiting():
+                self.mark_used()
                 self._begin_reads()
             if not self.core.has_effects():
                 return
@@ -168,7 +168,7 @@ class Replica:
         if read is not None:
             self.core.read_index(read)
 
-    def node_unreachable(self, node: NodeId) -> None:
+    def report_unreachable(self, node: NodeId) -> None:
         for replica in [replica for replica, home in self._nodes.items() if home == node and replica != self.id]:
             self.core.report_unreachable(replica)
 
@@ -180,7 +180,7 @@ class Replica:
     def _perform(self, effects: Effects) -> None:
         if effects.messages_now:
             self._routes.send(effects.messages_now)
-        if not self.installs.holds(effects):
+        if not self.installs.defer_if_installing(effects):
             if effects.snapshot is None:
                 self._persist(effects)
             else:
@@ -194,17 +194,17 @@ class Replica:
     def _answer(self, effects: Effects) -> None:
         """Notifies callers. Acceptances come first, so a loss of leadership turns them into unknown outcomes."""
         if effects.accepted:
-            self.proposals.accepted(effects.accepted)
+            self.proposals.record_accepted(effects.accepted)
         if effects.refused:
-            self.proposals.refused(effects.refused)
+            self.proposals.fail_refused(effects.refused)
         if effects.soft_state is not None:
             self._update_soft_state(effects.soft_state)
         if effects.reads:
-            self.reads.ready(effects.reads, self.applier.applied)
-            if self.reads.await_applying():
-                self.applier.hurry()
+            self.reads.record_read_indexes(effects.reads, self.applier.applied)
+            if self.reads.is_awaiting_apply():
+                self.applier.apply_now()
         if effects.reads_refused:
-            self.reads.refused(effects.reads_refused)
+            self.reads.fail_refused(effects.reads_refused)
         for drop in effects.dropped:
             self._context.rejections.note(
                 drop.refusal, group=self.group, source=drop.source, node=self.node_of(drop.source), count=drop.count
@@ -216,8 +216,8 @@ class Replica:
         if effects.entries and any(entry.kind is EntryKind.CONFIGURATION for entry in effects.entries):
             self.refresh_routes()
         if effects.committed:
-            self.proposals.committed(effects.committed[-1].index)
-            soon = self.soft.role is Role.LEADER or self.reads.await_applying()
+            self.proposals.record_commit(effects.committed[-1].index)
+            soon = self.soft.role is Role.LEADER or self.reads.is_awaiting_apply()
             self.applier.add(effects.committed, soon=soon)
 
     def _on_installed(self, snapshot: SnapshotMeta, deferred: Sequence[Effects]) -> None:
@@ -236,7 +236,7 @@ class Replica:
     def _on_replaced(self, snapshot: SnapshotMeta) -> None:
         if self.closed:
             return
-        self.configurations += self.core.machine_replaced(snapshot)
+        self.configurations += self.core.report_machine_replaced(snapshot)
         self._end_quarantine()
         self.reads.applied(self.applier.applied)
         self._context.stir(self.group)
@@ -261,7 +261,7 @@ class Replica:
         """Stops reads, applying and leading, once the state machine has recorded the quarantine."""
         self.quarantined = reason
         self.applier.halt()
-        self.reads.close(quarantined(self.group))
+        self.reads.close(make_quarantined_error(self.group))
         self.core.allow_leading(allowed=False)
         self._context.stir(self.group)
 
@@ -269,24 +269,24 @@ class Replica:
         was_leader = self.soft.role is Role.LEADER
         self.soft = soft
         if was_leader and soft.role is not Role.LEADER:
-            self.proposals.lost_leadership()
+            self.proposals.fail_appended()
             self.absent.clear()
         if soft.role is Role.LEADER:
-            self.applier.hurry()
+            self.applier.apply_now()
         self._publish_leader()
 
     def _publish_leader(self) -> None:
         node = self.node_of(self.soft.leader)
         if node != NO_NODE and self.soft.role is not Role.LEADER:
-            self.handover.leads(node)
-        if self.leadership.changed(node, self.soft.term):
+            self.handover.report_new_leader(node)
+        if self.leadership.set_leader(node, self.soft.term):
             LEADER_CHANGES.add(1, group=self.group)
             _log.info("leadership changed", **self.names(), leader_node=hex_id(node), role=self.soft.role.name.lower())
 
     # -- callers and completions --------------------------------------------------------------------------------
 
     def _propose(self, proposals: list[Proposal]) -> None:
-        self.used()
+        self.mark_used()
         unix_ms = self._context.guard.unix_ms()
         commands = [(proposal.id, proposal.wish) for proposal in proposals if isinstance(proposal.wish, bytes)]
         if commands:
@@ -296,19 +296,19 @@ class Replica:
             if not isinstance(proposal.wish, bytes):
                 self.core.propose_configuration(proposal.id, proposal.wish, unix_ms=unix_ms)
 
-    def heed_clock(self, now: float) -> None:
+    def update_leader_eligibility(self, now: float) -> None:
         """Forbids leading during quarantine and, unless this is the only voter, on clock skew or shutdown."""
         _, configuration = self.configurations[-1]
         leads = self.soft.role is Role.LEADER
-        unfit = self._context.guard.bars(now, leads=leads) or (self._context.departing() and not leads)
+        unfit = self._context.guard.forbids_leading(now, leads=leads) or (self._context.departing() and not leads)
         barred = unfit and len(configuration.voters()) > 1
         self.core.allow_leading(allowed=self.quarantined is None and not barred)
 
-    def hindrance(self) -> NoSpace | Busy | None:
+    def get_write_error(self) -> NoSpace | Busy | None:
         """Returns the error that currently blocks writes to the log or state machine, or None."""
         return self._context.persister.refusal or self.applier.refusal
 
-    def hindered_since(self) -> tuple[NoSpace | Busy, float] | None:
+    def get_write_blockage(self) -> tuple[NoSpace | Busy, float] | None:
         """Returns the error that blocks writes and its monotonic start time, or None."""
         for writer in (self._context.persister, self.applier):
             if writer.refusal is not None:
@@ -333,13 +333,13 @@ class Replica:
         else:
             self._context.stir(self.group)
 
-    def configurations_from(self) -> LogIndex:
+    def get_compacted_index(self) -> LogIndex:
         """Returns the log's compacted index."""
         return self.configurations[0][0]
 
-    def compacted(self, position: SnapshotMeta) -> None:
+    def record_compaction(self, position: SnapshotMeta) -> None:
         """Records that the log is about to be compacted up to `position`."""
-        self.core.compacted(position)
+        self.core.report_compacted(position)
         later = [record for record in self.configurations if record[0] > position.index]
         self.configurations[:] = [(position.index, position.configuration), *later]
         self._context.stir(self.group)
@@ -349,18 +349,18 @@ class Replica:
         if self.installs.under_way:
             path.unlink(missing_ok=True)
             self.snapshot_abandoned()
-        elif self.quarantined is not None and self.core.machine_replaces(meta):
+        elif self.quarantined is not None and self.core.can_replace_machine(meta):
             self.installs.replace(meta, path)
         else:
-            with self.installs.offering(meta, path):
-                self.core.snapshot_fetched(meta)
-                self.pump()
+            with self.installs.provide_file(meta, path):
+                self.core.report_snapshot_fetched(meta)
+                self.process_pending()
 
     def snapshot_abandoned(self) -> None:
-        self.core.snapshot_abandoned()
+        self.core.abandon_snapshot()
         self._context.stir(self.group)
 
-    def snapshot_sent(self, target: ReplicaId, *, ok: bool) -> None:
+    def report_snapshot_sent(self, target: ReplicaId, *, ok: bool) -> None:
         self.core.report_snapshot(target, ok=ok)
         self._context.stir(self.group)
 
@@ -380,7 +380,7 @@ class Replica:
     def refresh_routes(self) -> None:
         configuration = self.core.status().configuration
         self._nodes = {member.replica: member.node for member in configuration.members}
-        self._routes.follow(configuration)
+        self._routes.add_members(configuration)
         self._publish_leader()
 
     def _forget_non_members(self, configuration: Configuration) -> None:
@@ -388,7 +388,7 @@ class Replica:
         self.absent = {replica: reason for replica, reason in self.absent.items() if replica in members}
 
 
-def quarantined(group: GroupId) -> Unavailable:
+def make_quarantined_error(group: GroupId) -> Unavailable:
     return Unavailable(
         "raft.quarantined", "this node's replica of the group is quarantined; use another node", group=group
     )

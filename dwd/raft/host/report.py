@@ -65,12 +65,12 @@ def describe(
         snapshot=transfers.progress(group),
         tail_doubt=status.tail_doubt,
         failed=None,
-        hindered=None if (hindrance := replica.hindrance()) is None else hindrance.message,
+        hindered=None if (hindrance := replica.get_write_error()) is None else hindrance.message,
         quarantined=replica.quarantined,
         state_hash=replica.applier.machine.state_hash(),
         alarm=replica.alarm,
         version=replica.applier.machine.version(),
-        hibernating=engine.hibernation.rests(group),
+        hibernating=engine.hibernation.is_hibernating(group),
     )
 
 
@@ -104,7 +104,7 @@ def _describe_members(
                 state=state,
                 caught_up=peer is not None and peer.caught_up,
                 last_contact_seconds=last_contact(member.node),
-                sending=copies.sending(status.group, member.replica),
+                sending=copies.get_progress(status.group, member.replica),
                 relayed=peer is not None and peer.relayed,
             )
         )

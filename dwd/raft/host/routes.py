@@ -19,11 +19,11 @@ class Routes:
         self._transport = transport
         self._nodes: dict[ReplicaId, NodeId] = {}
 
-    def follow(self, configuration: Configuration) -> None:
+    def add_members(self, configuration: Configuration) -> None:
         for member in configuration.members:
             self._nodes[member.replica] = member.node
 
-    def heard(self, replica: ReplicaId, node: NodeId) -> None:
+    def record_route(self, replica: ReplicaId, node: NodeId) -> None:
         self._nodes[replica] = node
 
     def node_of(self, replica: ReplicaId) -> NodeId:
@@ -39,7 +39,7 @@ class Routes:
         for node, parcels in by_node.items():
             self._transport.send(node, self._group, parcels)
 
-    def refuse(self, node: NodeId, parcel: Parcel) -> None:
+    def reply_absent(self, node: NodeId, parcel: Parcel) -> None:
         """Replies with Absent to a message for a former local replica. An Absent itself gets no reply."""
         if not isinstance(parcel, Absent):
             absent = Absent(source=parcel.target, target=parcel.source, reason=Absence.UNKNOWN)

@@ -62,13 +62,13 @@ class SlowDisk:
     def has_poor_links(self) -> bool:
         return self._clock.monotonic() < self._poor_links_until
 
-    def look(self, now: float) -> None:
+    def check_latency(self, now: float) -> None:
         """Shares the local latency with peers, and transfers leaderships if it is too high. Call it once a second."""
         seconds = self._pace.sync_seconds(now)
         if seconds is not None:
             for node in self._peers():
                 self._transport.send(node, NODES, [Pace(sync_us=int(seconds * 1_000_000))])
-        if self._pace.judge(now):
+        if self._pace.update_status(now):
             log = _log.warning if self._pace.slow else _log.info
             rounded = None if seconds is None else round(seconds, 3)
             log("log disk is slow" if self._pace.slow else "log disk is no longer slow", sync_p99_seconds=rounded)

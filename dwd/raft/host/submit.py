@@ -29,7 +29,7 @@ async def submit(
         try:
             if deadline <= began:
                 raise DeadlineExceeded("raft.not_proposed", "the deadline has passed; nothing was changed", group=group)
-            engine.stir(group)
+            engine.mark_ready(group)
             if isinstance(wish, CommandBatch):
                 applied = await _await_batch(replica.proposals.add_batch(wish.commands, deadline))
             else:
@@ -41,7 +41,11 @@ async def submit(
             raise
         COMMIT_SECONDS.record(clock.monotonic() - began)
         # One write of the log serves many proposals, so its span is made afterwards.
-        if span and (times := persister.written(group, applied.index)) and (write := span.child("device.write_log")):
+        if (
+            span
+            and (times := persister.get_write_times(group, applied.index))
+            and (write := span.start_child("device.write_log"))
+        ):
             write.began, write.ended = times
         return applied
 

@@ -101,7 +101,7 @@ class Transfers:
         """Abandoned partial downloads, and when each was abandoned."""
         self._fetched = 0
 
-    def keep_remains(self) -> None:
+    def adopt_partial_downloads(self) -> None:
         """Registers partial downloads from before the restart, so they can be resumed."""
         now = self._clock.monotonic()
         self._partial_files = dict.fromkeys(self._directory.glob(f"{INCOMING}*"), now)
@@ -335,7 +335,7 @@ def _verify_chunk(chunk: SnapshotChunk, requested: Extent) -> tuple[Extent, ...]
     return extents
 
 
-def empty(directory: Path) -> None:
+def clean_snapshot_directory(directory: Path) -> None:
     """Deletes the snapshot files from before a restart, except partial downloads."""
     directory.mkdir(parents=True, exist_ok=True)
     for path in directory.iterdir():

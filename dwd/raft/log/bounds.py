@@ -78,7 +78,7 @@ class GroupBounds:
         if position.index > self.last_index:
             self.last_index, self.last_term = position.index, position.term
 
-    def opening(self) -> GroupOpening:
+    def to_opening_record(self) -> GroupOpening:
         return GroupOpening(
             group=self.group,
             replica=self.replica,
@@ -110,7 +110,7 @@ class LogSegments:
     def opening(self, segment: int) -> Sequence[Frame]:
         """Returns the frames that start a new segment, which record every group's current bounds."""
         del segment
-        return opening_frames([self._bounds[group].opening() for group in sorted(self._bounds)])
+        return opening_frames([self._bounds[group].to_opening_record() for group in sorted(self._bounds)])
 
     def committed(self, notes: Sequence[object]) -> None:
         """Updates the bounds from the notes of the submissions that the journal has written."""

@@ -49,7 +49,7 @@ class GroupIndex:
     def oldest_segment(self) -> int | None:
         return self._segments[0] if self._segments else None
 
-    def last_in(self, segment: int) -> int:
+    def find_last_index_in(self, segment: int) -> int:
         """Returns the index of the last entry that lies in this segment or an older one."""
         return self.first + bisect_right(self._segments, segment) - 1
 
@@ -85,7 +85,7 @@ class GroupIndex:
         self.compacted = position
         self.first = position.index + 1
 
-    def runs(self, first: int, last: int, bytes_max: int) -> list[Run]:
+    def locate_entries(self, first: int, last: int, bytes_max: int) -> list[Run]:
         """Returns the disk ranges of entries [first, last], which must all be present.
 
         It stops at `bytes_max`, but always includes one entry.

@@ -32,7 +32,7 @@ class RecentEntries:
             self._arrivals.append((group, entry, ticket))
             self._bytes += ENTRY_HEADER_BYTES + len(entry.payload)
 
-    def durable(self, ticket: int) -> None:
+    def mark_durable(self, ticket: int) -> None:
         """Marks submissions up to `ticket` as durable, and evicts down to the budget."""
         while self._bytes > self._bytes_max and self._arrivals and self._arrivals[0][2] <= ticket:
             group, entry, _ = self._arrivals.popleft()

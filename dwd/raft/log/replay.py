@@ -60,7 +60,7 @@ class _Group:
     def first_held(self) -> int:
         return self.held[0].entry.index if self.held else self.bounds.last_index + 1
 
-    def suspected(self, doubt: Doubt) -> None:
+    def mark_suspect(self, doubt: Doubt) -> None:
         if self.suspect is not Doubt.CORRUPT:
             self.suspect = doubt
         self.severed = self.severed or doubt is Doubt.CORRUPT
@@ -73,7 +73,7 @@ class _Group:
         if write.entries:
             first = write.entries[0].index
             if first > self.bounds.last_index + 1:
-                self.suspected(Doubt.CORRUPT)
+                self.mark_suspect(Doubt.CORRUPT)
             if self.severed:
                 self.held.clear()
                 self.severed = False
@@ -143,7 +143,7 @@ class Replay:
             if group.first_held > group.bounds.compacted.index + 1:
                 group.held.clear()
 
-    def distrust(self) -> None:
+    def mark_tails_unverified(self) -> None:
         """Marks every group's tail as unverified, because the whole log may be an older copy."""
         for group in self._groups.values():
             if group.bounds.doubt is Doubt.NONE:
@@ -193,7 +193,7 @@ class Replay:
                 if group is None or group.bounds.replica != replica:
                     group = self._groups[name] = _Group(bounds=GroupBounds(group=name, replica=replica))
                     if self._may_have_lost_groups:
-                        group.suspected(Doubt.CORRUPT)
+                        group.mark_suspect(Doubt.CORRUPT)
                 group.write(write, header.position.segment, header.position.offset, places)
             case RecordKind.COMPACTED:
                 group = self._groups.get(name)
@@ -222,7 +222,7 @@ class Replay:
         if damage.frames is None:
             self._may_have_lost_groups = True
             for group in self._groups.values():
-                group.suspected(doubt)
+                group.mark_suspect(doubt)
             return
         affected: set[int] = set()
         for header in damage.frames:
@@ -234,7 +234,7 @@ class Replay:
             if damaged is None or (damaged.bounds.replica != replica and doubt is Doubt.CORRUPT):
                 # The replica existed, or was created in a batch that may have been acknowledged: keep it, unverified.
                 damaged = self._groups[name] = _Group(bounds=GroupBounds(group=name, replica=replica))
-            damaged.suspected(doubt)
+            damaged.mark_suspect(doubt)
         for header, payload in damage.sound:
             # Never treat these frames as an opening: a group whose record was lost has not been removed. Skip any
             # group that lost a frame, because its entries must not be joined across the gap.

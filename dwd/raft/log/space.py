@@ -36,14 +36,14 @@ class LogSpace:
     def note_recovered(self, index: GroupIndex, entries: Sequence[Entry]) -> None:
         """Derives the segments' ages from the timestamps of one group's recovered entries."""
         for segment in self._sizes:
-            if (last := index.last_in(segment)) >= index.first:
+            if (last := index.find_last_index_in(segment)) >= index.first:
                 self.note_entry(segment, entries[last - index.first])
 
     def note_entry(self, segment: int, entry: Entry) -> None:
         """Records that the segment is no older than this entry."""
         self._written_ms[segment] = max(stamp_ms(entry.stamp), self._written_ms.get(segment, 0))
 
-    def fit(self, free_bytes: int) -> None:
+    def fit_to_free_space(self, free_bytes: int) -> None:
         """Sets the size of new segments. Seals the current segment if it is much larger, to free its unused space."""
         size = self._policy.allocate_bytes = fit_segment_bytes(free_bytes, self._policy.segment_bytes)
         if self._sizes and self._sizes[newest := max(self._sizes)] > 2 * size:

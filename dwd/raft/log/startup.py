@@ -22,8 +22,8 @@ from dwd.raft.log.space import SEGMENT_BYTES_MIN, fit_segment_bytes
 from dwd.raft.ports import RecoveredLog
 from dwd.runtime.files import Files
 from dwd.runtime.journal.appender import Appender, Tail
-from dwd.runtime.journal.frames import SECTOR_BYTES, aligned
-from dwd.runtime.journal.recovery import Damage, Recovery, cut, remove_durably, settle
+from dwd.runtime.journal.frames import SECTOR_BYTES, align_up
+from dwd.runtime.journal.recovery import Damage, Recovery, reload_last_segment, remove_durably, truncate_torn_batch
 from dwd.runtime.journal.segments import HEADER_BYTES, JOURNAL_ID_BYTES
 
 IDENTITY_NAME = "journal-id"
@@ -58,13 +58,13 @@ def open_log(
     files.make_directory(directory)
     paths = {n: directory / name for name in files.list(directory) if (n := parse_segment_name(name)) is not None}
     if paths:
-        settle(files, paths[max(paths)])
+        reload_last_segment(files, paths[max(paths)])
     identity = _read_identity(files, directory)
     recovery = Recovery(files, paths, journal=identity)
     replay = Replay()
     replay.run(recovery)
     if distrusted:
-        replay.distrust()
+        replay.mark_tails_unverified()
     journal = recovery.journal or rng.token_bytes(JOURNAL_ID_BYTES)
     if identity is None:
         _write_identity(files, directory, journal)
@@ -78,13 +78,13 @@ def open_log(
     if fresh_segment:
         tail = Tail(segment=max(paths) + 1, offset=0, sequence=tail.sequence)
     elif tail.offset and policy.allocate_bytes < segment_bytes:
-        _trim(files, paths[tail.segment], aligned(tail.offset, sector_bytes))
+        _trim(files, paths[tail.segment], align_up(tail.offset, sector_bytes))
     appender = Appender(files=files, policy=policy, journal=journal, tail=tail, sector_bytes=sector_bytes)
     segments = replay.segments
     if fresh_segment:
         appender.begin_segment()
         if recovery.torn is not None:
-            cut(files, paths[recovery.torn.segment], recovery.torn)
+            truncate_torn_batch(files, paths[recovery.torn.segment], recovery.torn)
         segments = [*segments, tail.segment]
     elif tail.offset == HEADER_BYTES:
         segments = segments[:-1]

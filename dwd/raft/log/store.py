@@ -151,7 +151,7 @@ class RaftLog:
             raise NotFound("raft.log_compacted", f"group {group} has no log entry {first}", group=group, index=first)
         stored_last = min(last, index.last if recent_first is None else recent_first - 1)
         newer = self._recent.slice(group, stored_last + 1, last)
-        runs = index.runs(first, stored_last, bytes_max)
+        runs = index.locate_entries(first, stored_last, bytes_max)
         try:
             entries = await asyncio.to_thread(self._read_runs, runs, first)
         except (StorageFailed, Corrupt):
@@ -197,11 +197,11 @@ class RaftLog:
 
     def last_pinned(self, group: GroupId) -> LogIndex:
         index = self._groups.get(group)
-        return LogIndex(index.last_in(self._space.find_last_excess_segment(self._segments)) if index else 0)
+        return LogIndex(index.find_last_index_in(self._space.find_last_excess_segment(self._segments)) if index else 0)
 
-    def fit(self, free_bytes: int) -> None:
+    def fit_to_free_space(self, free_bytes: int) -> None:
         """Adapts the log's size to the free space of its disk."""
-        self._space.fit(free_bytes)
+        self._space.fit_to_free_space(free_bytes)
 
     async def drop(self, group: GroupId) -> None:
         index = self._groups.get(group)
@@ -239,7 +239,7 @@ class RaftLog:
                     self._space.note_entry(position.segment, write.entries[-1])
             self._space.note_written(positions[-1])
             self._track_segment(positions[-1].segment)
-            self._recent.durable(ticket)
+            self._recent.mark_durable(ticket)
 
         future = self._writer.submit(part.frames, note=LogNote(changes=part.writes), done=done)
         for write, index in zip(part.writes, indexes, strict=True):
@@ -308,7 +308,7 @@ class RaftLog:
         removed: list[int] = []
         try:
             for segment in segments:
-                self._reader.forget(segment)
+                self._reader.close_segment(segment)
                 remove_durably(self._files, self._policy.path(segment))
                 removed.append(segment)
         except StorageFailed as error:

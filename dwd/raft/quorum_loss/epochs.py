@@ -80,7 +80,7 @@ class Epochs:
         self._execute_order: Callable[[], Awaitable[None]] = _skip_order
         self._on_fenced: Callable[[BaseException], None] = _ignore_fence
 
-    def serve(
+    def set_callbacks(
         self,
         *,
         holds: Callable[[], bool],
@@ -103,15 +103,15 @@ class Epochs:
         return self._record.order
 
     @property
-    def done(self) -> RecoveryOrder | None:
+    def last_executed_order(self) -> RecoveryOrder | None:
         return self._record.done
 
     def require_unfenced(self) -> None:
         """Raises SafetyRefused if this node is fenced."""
         if self._record.fenced_by:
-            raise fenced(self._record.epoch, self._record.fenced_by, self._path)
+            raise make_fenced_error(self._record.epoch, self._record.fenced_by, self._path)
 
-    async def judge(self, peer: NodeId, epoch: int) -> EpochAction:
+    async def check_peer_epoch(self, peer: NodeId, epoch: int) -> EpochAction:
         """Decides what to do with a message from `peer` that carries `epoch`. A later epoch may fence this node."""
         if epoch == self._record.epoch:
             return EpochAction.ACCEPT
@@ -163,7 +163,7 @@ class Epochs:
         if not self._record.fenced_by:
             record = self._record
             await self._save(Record(epoch=record.epoch, fenced_by=epoch, order=record.order, done=record.done))
-            error = fenced(record.epoch, epoch, self._path)
+            error = make_fenced_error(record.epoch, epoch, self._path)
             _log.critical("this node is fenced", error=error.message, hint=error.hint)
             self._on_fenced(error)
 
@@ -189,7 +189,7 @@ def epoch_name(epoch: int) -> str:
     return f"{epoch >> EPOCH_CHANCE_BITS}.{epoch & ((1 << EPOCH_CHANCE_BITS) - 1):08x}" if epoch else "0"
 
 
-def fenced(own: int, by: int, path: Path) -> SafetyRefused:
+def make_fenced_error(own: int, by: int, path: Path) -> SafetyRefused:
     return SafetyRefused(
         "node.fenced",
         (

@@ -16,7 +16,7 @@ from dwd.base.ids import GroupId, LogIndex, NodeId, Term
 from dwd.raft.core.types import Member, MemberRole, Role
 from dwd.raft.quorum_loss.epochs import Epochs, epoch_name
 from dwd.raft.quorum_loss.plan import BROKEN, GroupMember, NodeReport, RecoveryOrder, ReplicaReport
-from dwd.raft.quorum_loss.sole_voter import only_voter
+from dwd.raft.quorum_loss.sole_voter import make_sole_voter
 from dwd.raft.status import GroupStatus
 
 HEARD_SECONDS = 3.0
@@ -61,7 +61,7 @@ class Execution:
 
     def orders(self) -> tuple[RecoveryOrder, ...]:
         """Returns the last executed order and the pending one, where they exist."""
-        return tuple(order for order in (self._epochs.done, self._epochs.order) if order is not None)
+        return tuple(order for order in (self._epochs.last_executed_order, self._epochs.order) if order is not None)
 
     def report(self) -> NodeReport:
         replicas = tuple(_build_report(self._host.status(group)) for group in self._host.groups())
@@ -81,11 +81,11 @@ class Execution:
             order = self._epochs.order
             if order is None:
                 return
-            installations = {item.group: item for item in order.on(self._node)}
+            installations = {item.group: item for item in order.get_installations(self._node)}
             for plan in order.plan.groups:
                 installation = installations.get(plan.group)
                 if installation is not None:
-                    voter = only_voter(self._node, installation.replica)
+                    voter = make_sole_voter(self._node, installation.replica)
                     force = (
                         self._host.force_sole_voter if hasattr(self._host, "force_sole_voter") else self._host.reseat
                     )
@@ -103,7 +103,7 @@ class Execution:
 
     def _check(self, order: RecoveryOrder) -> None:
         local = {replica.group: replica for replica in self.report().replicas}
-        new_ids = {item.group: item.replica for item in order.on(self._node)}
+        new_ids = {item.group: item.replica for item in order.get_installations(self._node)}
         for plan in order.plan.groups:
             survivor = next((s for s in plan.survivors if s.node == self._node), None)
             current = local.get(plan.group)

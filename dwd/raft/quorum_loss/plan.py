@@ -138,7 +138,7 @@ def make_plan(reports: Iterable[NodeReport], known: Iterable[NodeId], groups: It
     )
 
 
-def heard_of(gone: Iterable[NodeId], reports: Iterable[NodeReport]) -> tuple[NodeId, ...]:
+def find_still_running(gone: Iterable[NodeId], reports: Iterable[NodeReport]) -> tuple[NodeId, ...]:
     """Returns the nodes in `gone` that a survivor still hears from, so they are running but unreachable.
 
     Nodes that sent their own report are omitted. They have an older epoch, and stay excluded although they run.
@@ -240,7 +240,7 @@ class RecoveryOrder:
     ordered_by: str
     ordered_unix_ms: int
 
-    def on(self, node: NodeId) -> tuple[Installation, ...]:
+    def get_installations(self, node: NodeId) -> tuple[Installation, ...]:
         return tuple(i for i in self.installations if i.node == node)
 
 

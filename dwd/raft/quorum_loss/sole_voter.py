@@ -26,7 +26,7 @@ CHECKPOINTS_MAX = 50
 CHECKPOINT_PAUSE_SECONDS = 0.1
 
 
-async def settle(
+async def apply_sole_voter_state(
     machine: StateMachine, lane: Lane, log: LogStore, *, group: GroupId, last: LogIndex, voter: Member, term: Term
 ) -> LogWrite:
     """Durably applies the log and the new configuration, and returns the write that empties the log. Raises Conflict if
@@ -78,5 +78,5 @@ async def _make_durable(machine: StateMachine, lane: Lane, position: SnapshotMet
     )
 
 
-def only_voter(node: NodeId, replica: ReplicaId) -> Member:
+def make_sole_voter(node: NodeId, replica: ReplicaId) -> Member:
     return Member(node=node, replica=replica, role=MemberRole.VOTER)

@@ -14,7 +14,7 @@ from dwd.base.ids import GroupId, NodeId, ReplicaId, hex_id
 from dwd.net.rpc.exchange.grpc_carriers import GrpcServed
 from dwd.net.rpc.guard import peer_of
 from dwd.net.rpc.server import RpcServer
-from dwd.net.rpc.wire_versions import WireVersions, stated
+from dwd.net.rpc.wire_versions import WireVersions, parse_wire_versions
 from dwd.pb.raft.v1 import raft_pb2 as pb
 from dwd.pb.raft.v1 import raft_pb2_grpc as wire
 from dwd.raft.quorum_loss.epochs import EpochAction, Epochs, epoch_name
@@ -107,7 +107,7 @@ class RaftService:
     def _check_version(self, caller: NodeId, context: Context) -> None:
         """Raises VersionRefused if the caller shares no wire version with this node, or InvalidArgument."""
         try:
-            self._versions.require_common(stated(context.invocation_metadata() or ()))
+            self._versions.require_common(parse_wire_versions(context.invocation_metadata() or ()))
         except VersionRefused as error:
             REFUSED.add(1, reason="wire_version")
             if self._logged_refusals.get(caller) != error.message:
@@ -118,7 +118,7 @@ class RaftService:
 
     async def check_epoch(self, caller: NodeId, epoch: int) -> None:
         """Raises PermissionDenied on a recovery epoch mismatch. An outdated caller is also sent the current epoch."""
-        verdict = await self._epochs.judge(caller, epoch)
+        verdict = await self._epochs.check_peer_epoch(caller, epoch)
         if verdict is EpochAction.ACCEPT:
             return
         if verdict is EpochAction.REFUSE_OLD:

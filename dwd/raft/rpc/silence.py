@@ -55,10 +55,10 @@ class SilenceDetector:
                 await self.pulse.wait_until_active()
                 continue
             await self.gaps.measure(loop.time() - due)
-            self.look()
+            self.poll()
 
-    def look(self) -> None:
-        self.gaps.look(self.heard)
+    def poll(self) -> None:
+        self.gaps.update_overload(self.heard)
         for node in self.heard | self._poll_counts.keys():
             steady, silent = self._poll_counts.pop(node, (0, 0))
             if node in self.heard:
@@ -96,7 +96,7 @@ class Gaps:
         self.own_ms = 0
         self._overloaded.clear()
 
-    def seconds_for(self, node: NodeId) -> float:
+    def get_pause_seconds(self, node: NodeId) -> float:
         """Returns the pause after a frame to the node."""
         return min(self.asked_ms.get(node, 0), GAP_MS_MAX) / 1000
 
@@ -108,7 +108,7 @@ class Gaps:
         """Returns whether frames from `node` still arrive, and overload explains why they are late."""
         return self.is_overloaded(node) and any(node in heard for heard in self._heard)
 
-    def look(self, heard: Iterable[NodeId] = ()) -> None:
+    def update_overload(self, heard: Iterable[NodeId] = ()) -> None:
         """Updates which nodes count as overloaded. `heard` lists those that sent a frame since the last poll."""
         self._heard.append(frozenset(heard))
         self._overloaded = {node: left - 1 for node, left in self._overloaded.items() if left > 1}

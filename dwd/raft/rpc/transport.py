@@ -18,7 +18,7 @@ from dwd.base.errors import DwError, InvariantViolation
 from dwd.base.ids import GroupId, NodeId, hex_id
 from dwd.base.limits import MESSAGE_BYTES_MAX
 from dwd.base.units import MIB
-from dwd.net.rpc.calls import translated
+from dwd.net.rpc.calls import translate_grpc_errors
 from dwd.net.rpc.channels import ChannelKind, Channels
 from dwd.net.rpc.exchange.grpc_carriers import GrpcOneWay
 from dwd.net.rpc.exchange.sender import OneWaySender, SenderLimits
@@ -101,7 +101,7 @@ class GrpcTransport:
 
     async def fetch_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem, None]:
         stub = wire.RaftStub(self._channels.to(node, ChannelKind.BULK))
-        with translated(sent=False):
+        with translate_grpc_errors(sent=False):
             message = encode.snapshot_request(request)
             message.epoch = self._epochs.current
             call = stub.FetchSnapshot(message, timeout=TRANSFER_SECONDS_MAX)
@@ -134,7 +134,7 @@ class GrpcTransport:
                 encoder=self._encoder,
                 versions=self._versions,
                 on_broken=handler.broken,
-                pause=partial(self.gaps.seconds_for, node),
+                pause=partial(self.gaps.get_pause_seconds, node),
             )
             for name in ("urgent", "appends")
         )
@@ -193,7 +193,7 @@ class PeerStream:
 
     def announce(self) -> None:
         """Sends a frame even if nothing is queued, to announce this node's recovery epoch."""
-        self._sender.urge()
+        self._sender.force_send()
 
     def send(self, group: GroupId, parcels: Sequence[Parcel]) -> None:
         for parcel in parcels:

@@ -21,7 +21,7 @@ from dwd.base.frozen import frozen
 from dwd.base.limits import CHUNK_BYTES, MESSAGE_BYTES_MAX
 from dwd.base.units import KIB, MIB
 from dwd.runtime import portable
-from dwd.runtime.system_errors import translated
+from dwd.runtime.system_errors import translate_os_error
 
 PAGE_BYTES = 4 * KIB
 """Part of the protocol."""
@@ -99,7 +99,7 @@ def read_hashes(hashes: Path, extent: Extent) -> bytes:
         return file.read((last - first) * HASH_BYTES)
 
 
-def differing(extent: Extent, own: bytes, others: bytes) -> Iterator[Extent]:
+def find_differing_extents(extent: Extent, own: bytes, others: bytes) -> Iterator[Extent]:
     """Yields the parts of `extent` whose page hashes differ, in order and at most CHUNK_BYTES each.
 
     `others` may be shorter than `own`. Its missing pages count as different.
@@ -117,7 +117,7 @@ def differing(extent: Extent, own: bytes, others: bytes) -> Iterator[Extent]:
         yield Extent(offset=run_start, length=extent.end - run_start)
 
 
-def grouped(extents: Iterator[Extent]) -> Iterator[list[Extent]]:
+def group_into_chunks(extents: Iterator[Extent]) -> Iterator[list[Extent]]:
     """Groups `extents` into messages of at most CHUNK_BYTES."""
     group: list[Extent] = []
     size = 0
@@ -159,7 +159,7 @@ def _translate_errors(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise translated(error, f"reading or hashing {path.name}") from error
+        raise translate_os_error(error, f"reading or hashing {path.name}") from error
 
 
 def _finish_digest(digest: hashlib._Hash, size: int) -> bytes:

@@ -9,9 +9,9 @@ from dwd.base.formats.classification import CLASSIFICATION
 from dwd.base.ids import Stamp, stamp_ms
 from dwd.base.regions import Federation
 from dwd.meta.core.control.documents import OBJECT_LOCK, RULES, VERSIONING
-from dwd.meta.core.control.protections.entries import united
+from dwd.meta.core.control.protections.entries import merge_classifications
 from dwd.meta.core.control.protections.regions import ITEMISED
-from dwd.meta.core.control.protections.stored import readable
+from dwd.meta.core.control.protections.stored import try_decode
 from dwd.meta.core.control.replication.accounts import AT_REST, DOCUMENT, DOCUMENT_ENCODING, LIVE, MERGED_INTO, OWNER
 from dwd.meta.core.control.replication.commands import Account, MergeBuckets
 from dwd.meta.view import ControlView
@@ -21,38 +21,38 @@ _HARMLESS = frozenset({LIVE, MERGED_INTO, ITEMISED, DOCUMENT + VERSIONING})
 
 def is_clash(view: ControlView, other: Account) -> bool:
     """Returns whether `other` is a live bucket, and this region has a different bucket with the same name."""
-    return bool(other.notes.values(LIVE)) and view.shared_bucket(other.name) not in {0, other.identity}
+    return bool(other.notes.values(LIVE)) and view.shared_bucket_id(other.name) not in {0, other.identity}
 
 
-def differences(view: ControlView, other: Account) -> list[str]:
+def list_differing_settings(view: ControlView, other: Account) -> list[str]:
     """Returns the names of the settings in which the bucket differs from this region's, including the owner."""
     both = (
-        _extract_settings(view.bucket_notes(other.name, view.shared_bucket(other.name))),
+        _extract_settings(view.replicated_bucket_state(other.name, view.shared_bucket_id(other.name))),
         _extract_settings(other.notes),
     )
     return sorted({name.removeprefix(DOCUMENT) for name, _ in both[0].items() ^ both[1].items()})
 
 
-def unasked_merge(view: ControlView, federation: Federation, other: Account) -> MergeBuckets | None:
+def plan_automatic_merge(view: ControlView, federation: Federation, other: Account) -> MergeBuckets | None:
     """Returns the command to merge the buckets automatically, if this region created the newer one.
 
     Both must have the same owner and settings, so nobody gains access. A bucket from before its cluster joined the
     federation is excluded, because the shared name is accidental. Such a bucket is older than its identity.
     """
     name, own = other.name, federation.own
-    local, row = view.shared_bucket(name), view.bucket(name)
+    local, row = view.shared_bucket_id(name), view.bucket(name)
     is_ours = row is not None and region_of(local) == own.number and stamp_ms(Stamp(local)) <= stamp_ms(row.created) + 1
-    if not is_ours or local < other.identity or differences(view, other) or _is_strong(federation, name):
+    if not is_ours or local < other.identity or list_differing_settings(view, other) or _is_strong(federation, name):
         return None
     return MergeBuckets(name=name, identity=local, into=other.identity)
 
 
-def asked_merge(view: ControlView, federation: Federation, other: Account) -> MergeBuckets:
+def plan_requested_merge(view: ControlView, federation: Federation, other: Account) -> MergeBuckets:
     """Returns the command that merges `other` into this region's bucket, at an operator's request.
 
     Raises Conflict if that would remove a protection, or if the bucket uses strong consistency.
     """
-    if lost := [name for name in differences(view, other) if _loses_protection(view, other, name)]:
+    if lost := [name for name in list_differing_settings(view, other) if _loses_protection(view, other, name)]:
         raise Conflict(
             "geo.protected_clash",
             f"the other bucket named {other.name} has different object protections: {', '.join(lost)}",
@@ -64,16 +64,16 @@ def asked_merge(view: ControlView, federation: Federation, other: Account) -> Me
             f"a bucket named {other.name} uses strong consistency",
             hint=f"run `dwctl geo bucket {other.name} --consistency local` in its region first",
         )
-    return MergeBuckets(name=other.name, identity=other.identity, into=view.shared_bucket(other.name))
+    return MergeBuckets(name=other.name, identity=other.identity, into=view.shared_bucket_id(other.name))
 
 
-def following_merge(view: ControlView, name: str, here: int) -> MergeBuckets:
+def plan_replicated_merge(view: ControlView, name: str, here: int) -> MergeBuckets:
     """Returns the command that applies another region's merge of this region's bucket.
 
     Merges in several regions can form a cycle. Then the oldest bucket in the cycle survives.
     """
     chain = [here]
-    while (into := _find_merge_target(view.bucket_notes(name, chain[-1]))) and into not in chain:
+    while (into := _find_merge_target(view.replicated_bucket_state(name, chain[-1]))) and into not in chain:
         chain.append(into)
     survivor = min(chain[chain.index(into) :]) if into else chain[-1]
     return MergeBuckets(name=name, identity=chain[-1] if survivor == here else here, into=survivor)
@@ -87,9 +87,9 @@ def owner_of(account: Account) -> str:
 def _loses_protection(view: ControlView, other: Account, setting: str) -> bool:
     notes = other.notes
     if setting == CLASSIFICATION:  # from version 19 on, both buckets have the protections of their name
-        own = united(view.classification(other.name))
-        theirs = (readable(document.encode(DOCUMENT_ENCODING)) for document in notes.values(DOCUMENT + setting))
-        return any(document is None or united(own, document) != own for document in theirs)
+        own = merge_classifications(view.classification(other.name))
+        theirs = (try_decode(document.encode(DOCUMENT_ENCODING)) for document in notes.values(DOCUMENT + setting))
+        return any(document is None or merge_classifications(own, document) != own for document in theirs)
     if setting == AT_REST:
         return notes.values(AT_REST)[-1].split(" ")[1] != "0"
     return setting in {OBJECT_LOCK, RULES} and bool(notes.values(DOCUMENT + setting))

@@ -111,20 +111,20 @@ class AccountReceiver:
                 await self._merge_page(page.accounts)
                 after, more = page.until, page.more
 
-    async def clashing(self) -> set[str]:
+    async def find_name_clashes(self) -> set[str]:
         """Returns the names for which this region and another have different live buckets."""
         view, unsettled = (
             self._meta.view,
             (await self._meta.read(SumAccounts(), deadline=self._new_deadline())).unsettled,
         )
-        own = (bucket for bucket in unsettled if bucket.identity == view.shared_bucket(bucket.name))
+        own = (bucket for bucket in unsettled if bucket.identity == view.shared_bucket_id(bucket.name))
         ending = {bucket.name for bucket in own if self._can_merge() or not bucket.notes.values(MERGED_INTO)}
         return {bucket.name for bucket in unsettled if clashes.is_clash(view, bucket)} - ending
 
     async def _show_protections(self) -> None:
         """Reapplies the protections that arrived before the control version that enforces them. Runs once."""
         active = self._meta.version(CONTROL_GROUP) >= RECORDS_VERSION
-        for account in self._meta.view.unshown_protections() if active and not self._protections_applied else ():
+        for account in self._meta.view.iter_unapplied_protections() if active and not self._protections_applied else ():
             await (self._merge(OfferedAccount(account=account)) if account else asyncio.sleep(0))
         self._protections_applied = active
 
@@ -142,16 +142,18 @@ class AccountReceiver:
 
     async def _reconcile_bucket(self, federation: Federation, bucket: Account) -> None:
         view = self._meta.view
-        local = view.shared_bucket(bucket.name)
+        local = view.shared_bucket_id(bucket.name)
         if clashes.is_clash(view, bucket):
-            if self._can_merge() and (command := clashes.unasked_merge(view, federation, bucket)):
+            if self._can_merge() and (command := clashes.plan_automatic_merge(view, federation, bucket)):
                 await self._meta.control(command, deadline=self._new_deadline())
                 _log.warning("merged two buckets with the same name created in different regions", bucket=bucket.name)
         elif bucket.notes.values(LIVE):
             if not local:
                 await self._merge(OfferedAccount(account=bucket))
         elif local == bucket.identity and bucket.notes.values(MERGED_INTO):
-            await self._meta.control(clashes.following_merge(view, bucket.name, local), deadline=self._new_deadline())
+            await self._meta.control(
+                clashes.plan_replicated_merge(view, bucket.name, local), deadline=self._new_deadline()
+            )
         elif local == bucket.identity:
             await self._require_confirmed()
             try:

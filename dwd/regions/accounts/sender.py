@@ -61,7 +61,7 @@ class AccountSender:
         self._followers: dict[RegionId, _Follower] = {}
         links.serve(AskAccounts, self._answer)
 
-    def accounts_changed(self) -> None:
+    def on_accounts_changed(self) -> None:
         """Schedules an immediate send to every region."""
         for follower in self._followers.values():
             follower.due = 0.0

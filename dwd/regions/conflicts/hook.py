@@ -19,7 +19,7 @@ from dwd.base.regions import FederationConfig
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.notifications.webhook import HttpPoster, Webhook
-from dwd.regions.conflicts.inbox import id_of, read_side
+from dwd.regions.conflicts.inbox import format_conflict_id, read_side
 from dwd.regions.conflicts.resolution import OpenConflict
 from dwd.regions.conflicts.strategies import SIDE_BYTES_MAX, writer_of
 
@@ -32,7 +32,7 @@ _PROXY_FORMS = {
 Webhooks = Callable[[str], Webhook | None]
 
 
-def hook_missing(name: str) -> NotFound:
+def missing_hook_error(name: str) -> NotFound:
     """Returns the error for a hook whose remote this region lacks."""
     return NotFound(
         "geo.hook_missing",
@@ -41,7 +41,7 @@ def hook_missing(name: str) -> NotFound:
     )
 
 
-async def merge_by(
+async def merge_with_hook(
     webhooks: Webhooks, name: str, case: OpenConflict, charter: FederationConfig, *, deadline: float
 ) -> None:
     """Replaces both versions with the hook's response.
@@ -50,7 +50,7 @@ async def merge_by(
     """
     record, webhook = case.record, webhooks(name)
     if webhook is None:
-        raise hook_missing(name)
+        raise missing_hook_error(name)
     if record.current is None or record.current_object is None:
         raise InvariantViolation("cannot merge a deletion", bucket=case.row.name)
 
@@ -73,7 +73,7 @@ async def merge_by(
     payload = {
         "bucket": case.row.name,
         "key": record.key,
-        "id": id_of(record.loser.dot),
+        "id": format_conflict_id(record.loser.dot),
         "current": await describe_version(record.current, record.current_object),
         "loser": await describe_version(record.loser, record.loser_row),
     }

@@ -22,7 +22,7 @@ from dwd.meta.core.shard.replication.conflict_commands import (
     CountConflicts,
     GetDecisions,
 )
-from dwd.meta.core.shard.replication.conflict_resolution import changed, no_such_conflict
+from dwd.meta.core.shard.replication.conflict_resolution import make_changed_error, no_such_conflict
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects.at_rest import Unsealer
 from dwd.objects.context import Context
@@ -33,12 +33,12 @@ from dwd.regions.conflicts.strategies import needs_customer_key
 _ID = re.compile(r"[0-9a-f]{1,15}")
 
 
-def id_of(dot: int) -> str:
+def format_conflict_id(dot: int) -> str:
     """Formats a write's identifier (`dot`) as the conflict ID that operators see in every region."""
     return f"{dot:x}"
 
 
-def dot_of(text: str) -> Stamp:
+def parse_conflict_id(text: str) -> Stamp:
     """Parses a conflict ID into the write's identifier. Raises InvalidArgument."""
     if not _ID.fullmatch(text):
         raise InvalidArgument(
@@ -89,7 +89,7 @@ async def decisions(meta: MetaClient, bucket: str, *, deadline: float) -> list[C
     return sorted(recent, key=lambda decision: -decision.decided)[:DECISIONS_MAX]
 
 
-def unsealer_of(context: Context, row: BucketRow, side: ObjectRow) -> Unsealer:
+def create_decryptor(context: Context, row: BucketRow, side: ObjectRow) -> Unsealer:
     """Returns the decryptor for one version.
 
     Raises InvalidArgument geo.conflict_customer_key, and the errors of `ObjectKeys`.
@@ -104,12 +104,12 @@ def unsealer_of(context: Context, row: BucketRow, side: ObjectRow) -> Unsealer:
 
 
 async def open_side(context: Context, row: BucketRow, side: ObjectRow, length: int, *, deadline: float) -> Reader:
-    """Opens the first `length` bytes of one version. Raises Conflict if it changed, and `unsealer_of` errors."""
-    unsealer, end = unsealer_of(context, row, side), min(length, side.size)
+    """Opens the first `length` bytes of one version. Raises Conflict if it changed, and `create_decryptor` errors."""
+    unsealer, end = create_decryptor(context, row, side), min(length, side.size)
     query = GetObject(bucket=row.name, key=side.key, version=side.version, length=end, limit=BLOCKS_PER_LOOK)
     answer = await context.meta.read(query, deadline=deadline)
     if answer.object != side:
-        raise changed()
+        raise make_changed_error()
     return Reader(context, side, answer, ByteRange(start=0, end=end), unsealer)
 
 

@@ -14,18 +14,18 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.queries import GetObject
 from dwd.meta.core.shard.replication.conflict_commands import CloseConflict, ConflictRecord, Keep, MergedObject
-from dwd.meta.core.shard.replication.conflict_resolution import changed
+from dwd.meta.core.shard.replication.conflict_resolution import make_changed_error
 from dwd.meta.core.shard.rows import ObjectRow
-from dwd.objects.at_rest import object_encryption, owner_of, protect
+from dwd.objects.at_rest import choose_protection, encryption_context, object_encryption
 from dwd.objects.bodies import GivenBody
-from dwd.objects.content_checks import validated
+from dwd.objects.content_checks import with_validation
 from dwd.objects.context import Context, lock_for
 from dwd.objects.core.headers import DEFAULT, decode_headers, encode_headers
 from dwd.objects.core.names import NEW_KEY
 from dwd.objects.encryption import NOT_ENCRYPTED
 from dwd.objects.upload import Target, Upload
-from dwd.objects.values import ObjectHeaders, as_copied
-from dwd.regions.conflicts.inbox import id_of, unsealer_of
+from dwd.objects.values import ObjectHeaders, inherit_headers
+from dwd.regions.conflicts.inbox import create_decryptor, format_conflict_id
 from dwd.regions.conflicts.strategies import writer_of
 from dwd.runtime.observability.metrics import Audience, counter
 
@@ -39,7 +39,7 @@ _RESOLVED = counter(
 _log = structlog.get_logger("dwd.conflicts")
 
 
-def usual_suffix(record: ConflictRecord, charter: FederationConfig) -> str:
+def default_conflict_suffix(record: ConflictRecord, charter: FederationConfig) -> str:
     """Returns the default key suffix for the losing version. It is unique among the key's conflicts."""
     return conflict_suffix(writer_of(record.loser, charter).name, record.loser.dot)
 
@@ -69,13 +69,14 @@ class OpenConflict:
                 "the key with that suffix belongs to another shard",
                 hint="choose another --suffix, or save the conflicting version with `dwctl geo conflict get`",
             )
-        sealing = unsealer_of(self.context, self.row, loser).sealing_for(key)
+        sealing = create_decryptor(self.context, self.row, loser).key_envelope_for(key)
         query = GetObject(bucket=bucket, key=loser.key, version=loser.version, limit=1)
         inline = (await meta.read(query, deadline=deadline)).inline
         if inline is not None:
             sealer = self.context.keys.bucket(self.row).inline
             inline = sealer.seal(
-                sealer.open(inline, context=owner_of(bucket, loser.key)), context=owner_of(bucket, key)
+                sealer.open(inline, context=encryption_context(bucket, loser.key)),
+                context=encryption_context(bucket, key),
             )
         await self._close(
             replace(self._build_command(Keep.BOTH, suffix=suffix), inline=inline, sealing=sealing), deadline
@@ -85,9 +86,11 @@ class OpenConflict:
         """Replaces both versions with `data`, at most one block, using the headers and encryption of `like`."""
         context, row, key = self.context, self.row, self.record.key
         original, encryption = decode_headers(like.headers), object_encryption(like.sealing)
-        headers = replace(as_copied(original), access=original.access, kms=original.kms)
-        body = await validated(context, row, key, headers, GivenBody(data), deadline=deadline)
-        protection = protect(context.keys, row, key, None if encryption == NOT_ENCRYPTED else encryption, headers)
+        headers = replace(inherit_headers(original), access=original.access, kms=original.kms)
+        body = await with_validation(context, row, key, headers, GivenBody(data), deadline=deadline)
+        protection = choose_protection(
+            context.keys, row, key, None if encryption == NOT_ENCRYPTED else encryption, headers
+        )
         upload = Upload(context, Target(row, key), protection.packer, deadline=deadline)
         stored = await upload.run(body)
         inline, sealing = protection.seal(stored.inline)
@@ -96,7 +99,7 @@ class OpenConflict:
         command = replace(
             self._build_command(Keep.MERGED, headers=headers), merged=merged, inline=inline, sealing=sealing
         )
-        await upload.named_by(self._close(command, deadline))
+        await upload.commit_or_discard(self._close(command, deadline))
 
     def _build_command(self, keep: Keep, *, suffix: str = "", headers: ObjectHeaders | None = None) -> CloseConflict:
         """Builds the command. Its object lock derives from `headers`, by default the losing version's."""
@@ -107,7 +110,7 @@ class OpenConflict:
             bucket_epoch=self.row.epoch,
             versioning=self.row.versioning,
             dot=self.record.loser.dot,
-            seen=self.record.seen,
+            seen=self.record.current_stamp,
             keep=keep,
             suffix=suffix,
             who=self.who,
@@ -116,12 +119,12 @@ class OpenConflict:
         )
 
     async def _close(self, command: CloseConflict, deadline: float) -> Receipt:
-        room = await self.context.quotas.room_for(self.row, command.key, resolving=True, deadline=deadline)
+        room = await self.context.quotas.compute_shard_limit(self.row, command.key, resolving=True, deadline=deadline)
         try:
             receipt = await self.context.meta.keyed(replace(command, room=room), deadline=deadline)
         except Conflict as error:
             if error.code == "meta.bucket_stale":
-                raise changed() from error
+                raise make_changed_error() from error
             raise
         resolution = command.keep.name.lower()
         _RESOLVED.add(kept=resolution)
@@ -129,7 +132,7 @@ class OpenConflict:
             "conflict resolved",
             bucket=command.bucket,
             object=command.key,
-            id=id_of(command.dot),
+            id=format_conflict_id(command.dot),
             kept=resolution,
             who=self.who,
         )

@@ -20,7 +20,7 @@ from dwd.base.versions import Versioning
 from dwd.meta.core.shard.replication.conflict_commands import ConflictRecord, Keep
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects.at_rest import object_encryption
-from dwd.objects.core.headers import decode_more
+from dwd.objects.core.headers import decode_if_extended
 from dwd.objects.encryption import EncryptionMode
 
 SIDE_BYTES_MAX = 1 * MIB
@@ -76,13 +76,13 @@ def plan_for(  # noqa: PLR0911 - a table
                 return expiry
             return _plan_unless(_VERSIONED if versioned else "", Keep.LOSER, "will replace the winning version")
         case Strategy.MERGE:
-            obstacle = "the key has since been written or deleted" if rival is None else against_merging(record)
+            obstacle = "the key has since been written or deleted" if rival is None else explain_merge_obstacle(record)
             return _plan_unless(_VERSIONED if versioned else obstacle, Keep.MERGED, "will be sent to the merge hook")
         case _:
             assert_never(settings.strategy)
 
 
-def against_merging(record: ConflictRecord) -> str:
+def explain_merge_obstacle(record: ConflictRecord) -> str:
     """Returns why the versions cannot be sent to a merge hook, or an empty string if they can."""
     if record.current_object is None:
         return "the winning change is a deletion"
@@ -91,7 +91,7 @@ def against_merging(record: ConflictRecord) -> str:
         return _CUSTOMER_KEY
     if any(side.size > SIDE_BYTES_MAX for side in sides):
         return "one version is too large for the hook"
-    if len({(decode_more(side.headers).access, object_encryption(side.sealing)) for side in sides}) > 1:
+    if len({(decode_if_extended(side.headers).access, object_encryption(side.sealing)) for side in sides}) > 1:
         return "the versions differ in access or encryption"
     return ""
 
@@ -103,7 +103,7 @@ def needs_customer_key(row: ObjectRow) -> bool:
 
 def writer_of(register: Register, charter: FederationConfig) -> Region:
     """Returns the region where a client originally wrote the register's value. Raises NotFound."""
-    return charter.numbered(region_of(origin_of(register)))
+    return charter.region_by_number(region_of(origin_of(register)))
 
 
 def _plan_unless(obstacle: str, keep: Keep, words: str) -> Plan:

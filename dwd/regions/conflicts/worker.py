@@ -18,8 +18,8 @@ from dwd.base.regions import Federation, FederationConfig
 from dwd.base.replication import Strategy
 from dwd.meta.core.shard.replication.conflict_commands import ConflictsPage, CountConflicts, Keep
 from dwd.objects.context import Context
-from dwd.regions.conflicts.hook import Webhooks, merge_by
-from dwd.regions.conflicts.resolution import OpenConflict, usual_suffix
+from dwd.regions.conflicts.hook import Webhooks, merge_with_hook
+from dwd.regions.conflicts.resolution import OpenConflict, default_conflict_suffix
 from dwd.regions.conflicts.strategies import plan_for, resolver_region
 from dwd.runtime.observability.metrics import Audience, gauge
 from dwd.runtime.worker import Progress
@@ -60,7 +60,7 @@ class Resolver:
         """For each failed record, the next retry time (Unix ms) and the current backoff (ms)."""
         self._last_error: DwError | None = None
 
-    def control_changed(self) -> None:
+    def on_control_changed(self) -> None:
         """Schedules a full recheck, since a strategy, a priority or the resolver region may have changed."""
         self._due_unix_ms = self._rested_unix_ms = 0.0
         self._failed.clear()
@@ -149,9 +149,9 @@ class Resolver:
     async def _apply_resolution(self, case: OpenConflict, keep: Keep, config: FederationConfig) -> None:
         if keep is Keep.MERGED:
             hook = self._meta.view.replication(case.row.name).hook
-            await merge_by(self._webhooks, hook, case, config, deadline=self._new_deadline())
+            await merge_with_hook(self._webhooks, hook, case, config, deadline=self._new_deadline())
         elif keep is Keep.BOTH:
-            await case.keep_both(usual_suffix(case.record, config), deadline=self._new_deadline())
+            await case.keep_both(default_conflict_suffix(case.record, config), deadline=self._new_deadline())
         else:
             await case.keep_one(keep, deadline=self._new_deadline())
 

@@ -38,8 +38,8 @@ class AutoFailover:
         if federation.own.state is RegionState.FENCED:
             await self._count(federation)
             await self._readmit_if_synced(federation)
-        elif transitions.may_fence_unasked(federation.charter, parts.clock.unix_ms()):
-            matrix = await parts.matrix()
+        elif transitions.may_auto_fail_over(federation.charter, parts.clock.unix_ms()):
+            matrix = await parts.read_health_matrix()
             for region in federation.peers():
                 if region.takes_writes and matrix.should_take_over(region):
                     await self._take_over(matrix, region)
@@ -48,13 +48,13 @@ class AutoFailover:
     async def _count(self, federation: Federation) -> None:
         """Replaces the failover's estimated RPO with a measured one, unless the senders have already resumed."""
         parts, config = self._parts, federation.charter
-        if (record := federation.uncounted_fence()) is None:
+        if (record := federation.find_unassessed_failover()) is None:
             return
-        target = config.numbered(record.target)
-        status = await parts.gate.standing(config, federation.own, target, without_accounts=True)
-        risk = transitions.risk_of(record, status.arrears, parts.clock.unix_ms())
+        target = config.region_by_number(record.target)
+        status = await parts.gate.fetch_status(config, federation.own, target, without_accounts=True)
+        risk = transitions.measure_data_loss(record, status.arrears, parts.clock.unix_ms())
         if (await parts.meta.read(GetTopology(), deadline=parts.soon())).setting(SENT_UNCOUNTED) != record.name:
-            await parts.change(lambda newest: transitions.corrected(newest, record.name, risk))
+            await parts.change(lambda newest: transitions.record_data_loss(newest, record.name, risk))
 
     async def _readmit_if_synced(self, federation: Federation) -> None:
         """Reopens this region once backlogs are empty and Merkle trees match. Only the trees reveal data that outdated
@@ -69,12 +69,12 @@ class AutoFailover:
         settled = bool(peers)
         for source, target in (pair for peer in peers for pair in ((own, peer), (peer, own))):
             mark = self._marks.get((source.number, target.number), 0)
-            status = await parts.gate.standing(federation.charter, source, target, mark=mark, without_parked=True)
+            status = await parts.gate.fetch_status(federation.charter, source, target, mark=mark, without_parked=True)
             self._marks[source.number, target.number] = status.mark
             settled = settled and status.is_settled
         for peer in peers:
             proof = self._proofs.setdefault(peer.number, SyncCheck(since_unix_ms=parts.clock.unix_ms()))
-            settled = settled and await parts.anti_entropy.prove(own, peer, proof)
+            settled = settled and await parts.anti_entropy.advance_sync_check(own, peer, proof)
         if settled and not await self._has_refused_changes(federation, peers):
             await parts.change(lambda config: transitions.readmit(config, own, parts.clock.unix_ms()))
 
@@ -86,7 +86,7 @@ class AutoFailover:
         parts, own = self._parts, federation.own
         for peer in peers:
             mark = self._marks[own.number, peer.number]
-            standing = await parts.gate.standing(federation.charter, own, peer, mark=mark, without_accounts=True)
+            standing = await parts.gate.fetch_status(federation.charter, own, peer, mark=mark, without_accounts=True)
             if standing.arrears.parked or (standing.arrears.operations and not standing.clashing):
                 return not await is_waived(parts, own)
         return False
@@ -102,11 +102,11 @@ class AutoFailover:
             reason=f"unreachable from {len(matrix.observations(lost))} of {len(matrix.names)} regions",
             began_unix_ms=now,
             silent_ms=matrix.silent_ms(lost),
-            risk=matrix.risk(lost, own),
+            risk=matrix.estimate_data_loss(lost, own),
         )
 
         def amend(charter: FederationConfig) -> FederationConfig:
-            due = transitions.may_fence_unasked(charter, now) and charter.numbered(lost.number) == lost
+            due = transitions.may_auto_fail_over(charter, now) and charter.region_by_number(lost.number) == lost
             return transitions.fence(charter, record) if due else charter
 
         if transitions.record_of(await self._parts.change(amend), record.name) is not None:

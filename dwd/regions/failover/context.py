@@ -53,14 +53,14 @@ class FailoverContext:
         """Returns a monotonic deadline for one config change that starts now."""
         return self.clock.monotonic() + CHANGE_SECONDS
 
-    async def charter(self) -> FederationConfig:
+    async def read_config(self) -> FederationConfig:
         """Returns the newest federation config that this region has."""
         return (await self.paxos.federation(deadline=self.soon())).charter
 
-    async def matrix(self) -> Matrix:
+    async def read_health_matrix(self) -> Matrix:
         """Returns this region's view of the health of all regions."""
         deadline = self.soon()
-        return Matrix(await self.paxos.federation(deadline=deadline), await self.prober.outlook(deadline=deadline))
+        return Matrix(await self.paxos.federation(deadline=deadline), await self.prober.read_reports(deadline=deadline))
 
     async def describe_readiness(self, source: Region, target: Region, *, is_lost: bool = False) -> list[str]:
         """Returns the readiness findings as text. They can change at any time, so plans list them as estimates."""
@@ -74,16 +74,16 @@ class FailoverContext:
 
     async def finish(self, name: str, *, without: int = 0) -> Failover:
         """Applies a switchover in the regions that it opens, and returns its record with the measured RTO."""
-        config = await self.charter()
-        record = transitions.require_wanted(config, name)
-        source, target = config.numbered(record.source), config.numbered(record.target)
-        await self.gate.standing(config, target)
+        config = await self.read_config()
+        record = transitions.require_not_canceled(config, name)
+        source, target = config.region_by_number(record.source), config.region_by_number(record.target)
+        await self.gate.fetch_status(config, target)
         if source.takes_writes:
             with suppress(Unavailable, DeadlineExceeded):  # it has no clients, and opens once it learns the config
-                await self.gate.standing(config, source)
+                await self.gate.fetch_status(config, source)
         now = self.clock.unix_ms()
-        config = await self.change(lambda newest: transitions.measured(newest, name, now), without=without)
-        record = transitions.require_wanted(config, name)
+        config = await self.change(lambda newest: transitions.record_rto(newest, name, now), without=without)
+        record = transitions.require_not_canceled(config, name)
         _RTO.record((record.rto_ms or 0) / 1000, manner=record.manner.value)
         _log.warning(
             "client traffic switched to another region",
@@ -94,7 +94,7 @@ class FailoverContext:
         )
         return record
 
-    async def outlast_lease(self, fenced: Region, lease_ms: int) -> None:
+    async def wait_for_lease_expiry(self, fenced: Region, lease_ms: int) -> None:
         """Waits until a fenced region can no longer acknowledge writes, even if it has not learned of the fence.
 
         Regions that know of the fence do not renew its lease. The wait begins once too few regions are unaware to renew
@@ -105,7 +105,9 @@ class FailoverContext:
 
         async def notify(region: Region) -> None:
             try:
-                await self.paxos.greet(region, federation.charter, deadline=self.clock.monotonic() + STEP_SECONDS)
+                await self.paxos.exchange_config(
+                    region, federation.charter, deadline=self.clock.monotonic() + STEP_SECONDS
+                )
             except DwError:
                 unaware.append(region.name)
 

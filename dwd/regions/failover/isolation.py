@@ -23,7 +23,7 @@ MEMBERS_MIN = 3
 """With only two regions, neither can distinguish the other's failure from its own isolation."""
 
 
-def when_cut_off(view: ControlView, federation: Federation) -> WhenCutOff:
+def get_isolation_policy(view: ControlView, federation: Federation) -> WhenCutOff:
     """Returns the region's effective isolation policy. With fewer than MEMBERS_MIN regions, it is always SERVE."""
     return WHEN_CUT_OFF.of(view.topology()) if len(federation.charter.members()) >= MEMBERS_MIN else WhenCutOff.SERVE
 
@@ -37,7 +37,7 @@ class Isolation:
 
     def why_diverted(self, federation: Federation) -> str:
         """Returns why clients should use another region, or an empty string."""
-        policy = when_cut_off(self._view, federation)
+        policy = get_isolation_policy(self._view, federation)
         if policy is WhenCutOff.SERVE or (report := self._read_own_report(federation)) is None:
             return ""
         if policy is WhenCutOff.DIVERT and report.has_majority():  # such a report is renewed too seldom to expire
@@ -50,13 +50,13 @@ class Isolation:
 
     def why_lapsed(self, federation: Federation) -> str:
         """Returns why writes must be rejected now, or an empty string if they are allowed."""
-        refuses = when_cut_off(self._view, federation) is WhenCutOff.REFUSE_WRITES
+        refuses = get_isolation_policy(self._view, federation) is WhenCutOff.REFUSE_WRITES
         reason = self.why_diverted(federation) if refuses else ""
         return reason and f"{reason}, so it rejects writes"
 
     def _read_own_report(self, federation: Federation) -> RegionReport | None:
         """Returns this region's report, or None if there is none or it comes from release 1.1 or earlier."""
-        if (stored := self._view.outlook()) is not self._decoded[0]:
+        if (stored := self._view.region_reports()) is not self._decoded[0]:
             self._decoded = (stored, decode_value(Outlook, stored))
-        report = self._decoded[1].by(federation.own.number)
+        report = self._decoded[1].find_report(federation.own.number)
         return report if report is not None and report.majority_unix_ms else None

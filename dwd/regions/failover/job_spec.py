@@ -33,11 +33,13 @@ class FailoverSpec:
     """A region whose vote does not count."""
     forced: bool = False
 
-    def encoded(self) -> bytes:
+    def encode(self) -> bytes:
         """Encodes the spec for `JobPlan.details`."""
         return json.dumps(asdict(self), sort_keys=True).encode()
 
-    def record(self, manner: FailoverKind, *, name: str = "", by: str = "", reason: str = "", now: int = 0) -> Failover:
+    def build_record(
+        self, manner: FailoverKind, *, name: str = "", by: str = "", reason: str = "", now: int = 0
+    ) -> Failover:
         """Builds the failover record for this spec. Planning uses an unnamed record to test a transition."""
         return Failover(
             name=name, manner=manner, source=self.source, target=self.target, by=by, reason=reason, began_unix_ms=now
@@ -54,12 +56,12 @@ async def new_record(parts: FailoverContext, job: RunningJob, manner: FailoverKi
     own = (await parts.paxos.federation(deadline=parts.soon())).own
     row = (await parts.meta.read(GetJob(job=job.id), deadline=parts.soon())).job
     name, by = f"{own.name}/{job_name(job.id)}", "" if row is None else row.asked_by
-    return spec_of(job).record(
+    return spec_of(job).build_record(
         manner, name=name, by=by, reason=job.arguments.get(REASON, ""), now=parts.clock.unix_ms()
     )
 
 
-def region_in(charter: FederationConfig, arguments: Mapping[str, str], *optional: str) -> Region:
+def parse_region_argument(charter: FederationConfig, arguments: Mapping[str, str], *optional: str) -> Region:
     """Validates the job's arguments and returns the region they name. Raises InvalidArgument or NotFound."""
     if REGION not in arguments or set(arguments) - {REGION, *optional}:
         raise InvalidArgument("job.arguments", f"the job takes these arguments: {', '.join((REGION, *optional))}")
@@ -68,12 +70,16 @@ def region_in(charter: FederationConfig, arguments: Mapping[str, str], *optional
         raise InvalidArgument(
             "job.arguments", f"the reason must be one line of at most {REASON_CHARACTERS_MAX} characters"
         )
-    return charter.named(arguments[REGION])
+    return charter.region_by_name(arguments[REGION])
 
 
 def target_for(matrix: Matrix, source: Region, arguments: Mapping[str, str]) -> Region:
     """Returns the requested target, or else the best one. Raises InvalidArgument, NotFound or SafetyRefused."""
-    target = matrix.federation.charter.named(arguments[TO]) if TO in arguments else matrix.stand_in(source)
+    target = (
+        matrix.federation.charter.region_by_name(arguments[TO])
+        if TO in arguments
+        else matrix.choose_failover_target(source)
+    )
     if target == source:
         raise InvalidArgument("job.arguments", f"region {source.name} cannot fail over to itself")
     if target is None:
@@ -83,50 +89,52 @@ def target_for(matrix: Matrix, source: Region, arguments: Mapping[str, str]) -> 
     return target
 
 
-def unserved(charter: FederationConfig, source: Region, target: Region, unheld: Iterable[str] = ()) -> tuple[str, ...]:
+def warn_of_unserved_buckets(
+    charter: FederationConfig, source: Region, target: Region, unheld: Iterable[str] = ()
+) -> tuple[str, ...]:
     """Returns a warning about buckets that the target does not store, or strong buckets in which it has no vote."""
-    names = sorted({*unheld, *charter.strong_only_in(source, but_not=target)})
+    names = sorted({*unheld, *charter.strong_buckets_only_in(source, but_not=target)})
     return (f"{target.name} cannot serve these buckets of {source.name}: {first_few(names)}",) if names else ()
 
 
 def successors_of(charter: FederationConfig, region: Region) -> list[Region]:
     """Returns the regions that must receive all of `region`'s data before it leaves."""
-    return [peer for peer in charter.stand_ins(region) if peer.state is RegionState.ACTIVE]
+    return [peer for peer in charter.rank_failover_targets(region) if peer.state is RegionState.ACTIVE]
 
 
-def lacking(found: RegionStanding) -> str:
+def describe_unreplicated(found: RegionStanding) -> str:
     """Describes the data that has not been replicated yet."""
     backlog = found.arrears
     if not backlog.operations:
         return "some users, keys or buckets" if found.accounts_differ else "nothing"
     rejected = f", {backlog.parked} rejected as dead letters" if backlog.parked else ""
-    return f"{changes(backlog.operations, backlog.bytes)}{rejected}"
+    return f"{format_changes(backlog.operations, backlog.bytes)}{rejected}"
 
 
-def changes(count: int, size: int) -> str:
+def format_changes(count: int, size: int) -> str:
     """Formats a number of changes and their size."""
     return f"{counted(count, 'change')} ({format_bytes(size)})"
 
 
-def await_catching_up(region: Region) -> str:
+def build_catch_up_hint(region: Region) -> str:
     """Returns the hint for a region that restarted on outdated disks."""
     return f"wait for the event `region.caught_up` (`dwctl events` in {region.name})"
 
 
-def overridden(code: str, danger: str, advice: str, *, force: bool) -> str:
+def require_force(code: str, danger: str, advice: str, *, force: bool) -> str:
     """Returns the danger as a warning. Raises SafetyRefused without `force`."""
     if not force:
         raise SafetyRefused(code, danger, hint=f"{advice}, or pass --force to accept the risk")
     return danger
 
 
-async def lone_decision(parts: FailoverContext, lost: Region, *, force: bool) -> tuple[str, ...]:
+async def check_majority(parts: FailoverContext, lost: Region, *, force: bool) -> tuple[str, ...]:
     """Returns a warning if a majority is possible only by excluding `lost` from the vote.
 
     Raises SafetyRefused in that case without `force`, or Unavailable.
     """
-    matrix = await parts.matrix()
-    if matrix.partition() is not Partition.SPLIT or lost.name not in matrix.out_of_reach():
+    matrix = await parts.read_health_matrix()
+    if matrix.classify_partition() is not Partition.SPLIT or lost.name not in matrix.list_unreachable():
         try:
             await parts.change(lambda config: config)
         except Unavailable as error:
@@ -138,4 +146,4 @@ async def lone_decision(parts: FailoverContext, lost: Region, *, force: bool) ->
         f"there is no majority without {lost.name}; if it is still running and the same is forced there, the "
         "federation splits in two"
     )
-    return (overridden("failover.no_majority", danger, f"wait for {lost.name}", force=force),)
+    return (require_force("failover.no_majority", danger, f"wait for {lost.name}", force=force),)

@@ -43,10 +43,10 @@ class PlannedKind:
         self.name = NAMES[manner]
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
-        matrix = await self._parts.matrix()
+        matrix = await self._parts.read_health_matrix()
         config, (source, target) = matrix.federation.charter, self._choose_regions(matrix, arguments)
         spec = FailoverSpec(source=source.number, target=target.number)
-        record = spec.record(self._manner)
+        record = spec.build_record(self._manner)
         transitions.begin(config, record)
         try:
             status = await self._fetch_status(config, record)
@@ -55,17 +55,19 @@ class PlannedKind:
             hint = "both regions must be reachable; if one is lost, run `dwctl failover region NAME --unplanned`"
             raise SafetyRefused("failover.unreachable", error.message, hint=hint) from error
         if behind:
-            raise SafetyRefused("failover.old_disks", behind, hint=job_spec.await_catching_up(target))
+            raise SafetyRefused("failover.old_disks", behind, hint=job_spec.build_catch_up_hint(target))
         _refuse_clashes(status)
         if status.arrears.parked:
-            message = f"{source.name} cannot replicate {job_spec.lacking(status)}"
+            message = f"{source.name} cannot replicate {job_spec.describe_unreplicated(status)}"
             raise SafetyRefused(
                 "failover.dead_letters", message, hint="resolve the dead letters first; see `dwctl geo status`"
             )
-        warnings = [] if self._manner is FailoverKind.BACK else [*job_spec.unserved(config, source, target)]
+        warnings = (
+            [] if self._manner is FailoverKind.BACK else [*job_spec.warn_of_unserved_buckets(config, source, target)]
+        )
         if status.stranded:
             danger = f"{target.name} does not store these buckets of {source.name}: {', '.join(status.stranded)}"
-            warnings.append(job_spec.overridden("failover.only_region", danger, "replicate them there", force=force))
+            warnings.append(job_spec.require_force("failover.only_region", danger, "replicate them there", force=force))
         closed, seconds = "rejects" if self._manner is FailoverKind.DRAIN else "pauses", CLOSED_MS_MAX // 1000
         return JobPlan(
             steps=STEPS,
@@ -78,11 +80,11 @@ class PlannedKind:
                 job_spec.STAYS_BEHIND,
             ),
             estimates=(
-                f"left to replicate: {job_spec.lacking(status)}",
+                f"left to replicate: {job_spec.describe_unreplicated(status)}",
                 *await self._parts.describe_readiness(source, target),
             ),
             warnings=tuple(warnings),
-            details=spec.encoded(),
+            details=spec.encode(),
         )
 
     async def run(self, job: RunningJob) -> None:
@@ -98,7 +100,7 @@ class PlannedKind:
 
     async def verify(self, job: RunningJob) -> None:
         record = await self._parts.finish((await job_spec.new_record(self._parts, job, self._manner)).name)
-        afterwards = self._describe_outcome(await self._parts.charter(), record)
+        afterwards = self._describe_outcome(await self._parts.read_config(), record)
         job.conclude(f"{afterwards}; RTO {format_duration((record.rto_ms or 0) / 1000)}, RPO 0")
 
     async def cancelled(self, job: RunningJob) -> None:
@@ -108,34 +110,34 @@ class PlannedKind:
     def _choose_regions(self, matrix: Matrix, arguments: Mapping[str, str]) -> tuple[Region, Region]:
         config = matrix.federation.charter
         if self._manner is not FailoverKind.BACK:
-            source = job_spec.region_in(config, arguments, TO, REASON)
+            source = job_spec.parse_region_argument(config, arguments, TO, REASON)
             return source, job_spec.target_for(matrix, source, arguments)
-        target = job_spec.region_in(config, arguments, REASON)
+        target = job_spec.parse_region_argument(config, arguments, REASON)
         if not target.successor:
             message = f"the clients of {target.name} have not been failed over"
             raise Conflict("failover.not_secondary", message, hint="see `dwctl failover history`")
-        return config.numbered(target.successor), target
+        return config.region_by_number(target.successor), target
 
     async def _catch_up(self, job: RunningJob, record: Failover) -> None:
         """Waits until the lag is small or the initial backlog is delivered, since writes may never slow down."""
         mark = 0
         while True:
-            config = await self._parts.charter()
+            config = await self._parts.read_config()
             status = await self._fetch_status(config, record, mark)
             _refuse_clashes(status)
             behind = await self._explain_staleness(config, record)
             if status.arrears.age_ms <= CLOSE_BEHIND_MS and not status.accounts_differ and not behind:
                 return
             mark = status.mark
-            await job.report(blocker=behind or f"replication of {job_spec.lacking(status)}")
+            await job.report(blocker=behind or f"replication of {job_spec.describe_unreplicated(status)}")
             await job.wait(CATCH_UP_SECONDS)
 
     async def _deliver(self, job: RunningJob, name: str) -> None:
         """Waits for zero lag. Errors are retried so the source is never left closed, and a timeout reopens it."""
         mark = 0
         while True:
-            config = await self._parts.charter()
-            record = transitions.require_wanted(config, name)
+            config = await self._parts.read_config()
+            record = transitions.require_not_canceled(config, name)
             if record.outcome is Outcome.DONE:
                 return
             try:
@@ -146,7 +148,7 @@ class PlannedKind:
             else:
                 if status.is_settled and not behind:
                     return
-                mark, blocker = status.mark, behind or f"replication of {job_spec.lacking(status)}"
+                mark, blocker = status.mark, behind or f"replication of {job_spec.describe_unreplicated(status)}"
             await job.report(blocker=blocker)
             if self._parts.clock.unix_ms() - record.began_unix_ms > CLOSED_MS_MAX:
                 await self.cancelled(job)
@@ -155,16 +157,16 @@ class PlannedKind:
             await job.wait(DELIVER_SECONDS)
 
     async def _fetch_status(self, config: FederationConfig, record: Failover, mark: int = 0) -> RegionStanding:
-        source, target = config.numbered(record.source), config.numbered(record.target)
+        source, target = config.region_by_number(record.source), config.region_by_number(record.target)
         towards = {target, *job_spec.successors_of(config, source)} if self._manner is FailoverKind.DRAIN else {target}
-        return await self._parts.gate.standing(config, source, *towards, mark=mark)
+        return await self._parts.gate.fetch_status(config, source, *towards, mark=mark)
 
     async def _explain_staleness(self, config: FederationConfig, record: Failover) -> str:
-        source, target = config.numbered(record.source), config.numbered(record.target)
+        source, target = config.region_by_number(record.source), config.region_by_number(record.target)
         return await self._parts.gate.why_behind(config, target, source)
 
     def _describe_outcome(self, config: FederationConfig, record: Failover) -> str:
-        source, target = config.numbered(record.source), config.numbered(record.target)
+        source, target = config.region_by_number(record.source), config.region_by_number(record.target)
         return _AFTERWARDS[self._manner].format(source=source.name, target=target.name)
 
 

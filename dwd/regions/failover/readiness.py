@@ -93,7 +93,7 @@ class ReadinessMonitor:
         return _WARNINGS.watch(self._read_gauge)
 
     async def work(self) -> Progress:
-        if self.collect and has_counterpart(self._meta.view.federation()) and self._meta.leads(CONTROL_GROUP):
+        if self.collect and has_peer_data_region(self._meta.view.federation()) and self._meta.leads(CONTROL_GROUP):
             await self.check()
         else:
             self._warnings = {}
@@ -152,7 +152,7 @@ class ReadinessMonitor:
 
         async def ask(region: Region) -> _Response:
             error_code = _NOT_ASKED if region.name == lost else "federation.unreachable"
-            if region.number == own.number or region.name not in {lost, *matrix.out_of_reach()}:
+            if region.number == own.number or region.name not in {lost, *matrix.list_unreachable()}:
                 try:
                     async with asyncio.timeout(seconds):
                         return _Response(await self._fetch(region, own, seconds))
@@ -241,7 +241,7 @@ class ReadinessMonitor:
         return [(count, {"region": name}) for name, count in counts.items()]
 
 
-def has_counterpart(federation: Federation | None) -> bool:
+def has_peer_data_region(federation: Federation | None) -> bool:
     """Returns whether this cluster is a data region, and there is another one."""
     if federation is None or federation.own.witness or federation.own.state is RegionState.REMOVED:
         return False
@@ -250,7 +250,7 @@ def has_counterpart(federation: Federation | None) -> bool:
 
 def _select_directions(federation: Federation, source: str, target: str) -> list[Direction]:
     for name in filter(None, (source, target)):
-        if federation.charter.named(name).witness or source == target:
+        if federation.charter.region_by_name(name).witness or source == target:
             message = "a failover needs two different regions that store objects"
             raise InvalidArgument("failover.regions", message, hint="see `dwctl region list`")
     regions = [region for region in federation.charter.members() if not region.witness]

@@ -34,7 +34,7 @@ from dwd.regions.failover.core.reports import (
     total_backlog,
 )
 from dwd.regions.failover.messages import Probe
-from dwd.regions.membership.admission import admitted
+from dwd.regions.membership.admission import require_admitted
 from dwd.regions.membership.ports import Audience as Askers
 from dwd.regions.membership.ports import Links
 from dwd.regions.replication.anti_entropy import AntiEntropy
@@ -91,13 +91,13 @@ class RegionProber:
         self.idle_seconds = PROBE_SECONDS
         links.serve(Probe, self._answer)
 
-    async def outlook(self, *, deadline: float) -> Outlook:
+    async def read_reports(self, *, deadline: float) -> Outlook:
         """Returns the reports stored in the control group. Raises as `MetaClient` does."""
         row = await self._meta.read(GetOutlook(), deadline=deadline)
         return replace(decode_value(Outlook, row.outlook), now_unix_ms=self._clock.unix_ms())
 
     @contextmanager
-    def exported(self) -> Iterator[None]:
+    def export_gauges(self) -> Iterator[None]:
         """Exports the gauges while the context is open."""
         with ExitStack() as stack:
             stack.callback(_HEALTH.watch(lambda: _read_health_gauge(self.latest)))
@@ -111,18 +111,24 @@ class RegionProber:
             self.latest = None
             return Progress.IDLE
         if self.latest is None or abs(self._clock.unix_ms() - self._seen.now_unix_ms) > FRESH_MS:
-            self._seen, self._kept, self._detectors = await self.outlook(deadline=self._new_deadline()), Outlook(), {}
+            self._seen, self._kept, self._detectors = (
+                await self.read_reports(deadline=self._new_deadline()),
+                Outlook(),
+                {},
+            )
         outlook = self._seen = await self._probe_regions(federation)
         before, self.latest = self.latest, Matrix(federation, outlook)
-        if (kind := self.latest.partition()) is not (Partition.NONE if before is None else before.partition()):
+        if (kind := self.latest.classify_partition()) is not (
+            Partition.NONE if before is None else before.classify_partition()
+        ):
             _log.warning(
                 "network partition between regions changed",
                 kind=kind.value,
                 description=kind.description,
-                out_of_reach=self.latest.out_of_reach(),
+                out_of_reach=self.latest.list_unreachable(),
             )
         is_due = self._lease_ms(federation) or abs(outlook.now_unix_ms - self._kept.now_unix_ms) >= RENEW_MS
-        if is_due or outlook.gist() != self._kept.gist():
+        if is_due or outlook.get_urgent_fields() != self._kept.get_urgent_fields():
             await self._meta.control(KeepOutlook(outlook=encode_value(outlook)), deadline=self._new_deadline())
             self._kept = outlook
         return Progress.IDLE
@@ -147,16 +153,16 @@ class RegionProber:
         self._missing = tuple(sorted(number for number, result in observations.items() if result.trouble))
         now = self._clock.unix_ms()
         for peer in () if federation.own.witness else federation.peers():
-            if not observations[peer.number].hears:
-                self._anti_entropy.doubt(peer.number)
-        healing = self._anti_entropy.is_healing
+            if not observations[peer.number].is_reachable:
+                self._anti_entropy.start_sync_check(peer.number)
+        healing = self._anti_entropy.is_sync_pending
         own_observations = tuple(
             replace(observations[member.number], arrears=self._total_backlog(member), healing=healing(member.number))
             for member in others
         )
         promised_ms = lease_ms if self._meta.version(CONTROL_GROUP) >= isolation.LEASE_VERSION else 0
         report = RegionReport(region=own, at_unix_ms=now, observations=own_observations, lease_ms=promised_ms)
-        before = None if report.has_majority() else self._seen.by(own)
+        before = None if report.has_majority() else self._seen.find_report(own)
         reports[own] = replace(report, majority_unix_ms=(before and before.majority_unix_ms) or began_unix_ms)
         members = federation.charter.members()
         return Outlook(
@@ -173,13 +179,13 @@ class RegionProber:
             now = self._clock.monotonic()
             silent_ms = int((now - detector.heard_at) * 1000)
             return Observation(region=region.number, trouble=error.code, phi=detector.phi(now), silent_ms=silent_ms), ()
-        detector.heard(self._clock.monotonic())
+        detector.record_response(self._clock.monotonic())
         # Use the request's start time, so that relaying a report never makes it look newer.
-        reports = response.on_clock(began_unix_ms)
+        reports = response.shift_to_clock(began_unix_ms)
         return Observation(region=region.number, round_trip_ms=int((detector.heard_at - began) * 1000)), reports
 
     def _lease_ms(self, federation: Federation) -> int:
-        refuses = isolation.when_cut_off(self._meta.view, federation) is WhenCutOff.REFUSE_WRITES
+        refuses = isolation.get_isolation_policy(self._meta.view, federation) is WhenCutOff.REFUSE_WRITES
         return isolation.LEASE_MS if refuses else 0
 
     def _get_detector(self, own: RegionId, region: RegionId) -> Detector:
@@ -188,10 +194,10 @@ class RegionProber:
         Time during which no node probed does not count as silence.
         """
         if region not in self._detectors:
-            report = self._seen.by(own)
-            last_probe = None if report is None else report.of(region)
+            report = self._seen.find_report(own)
+            last_probe = None if report is None else report.find_observation(region)
             if last_probe is not None and last_probe.healing:
-                self._anti_entropy.doubt(region)
+                self._anti_entropy.start_sync_check(region)
             since = self._clock.monotonic() - (0 if last_probe is None else last_probe.silent_ms / 1000)
             self._detectors[region] = Detector(expected_seconds=self.idle_seconds, since=since)
         return self._detectors[region]
@@ -207,8 +213,8 @@ class RegionProber:
         if probe.epoch and (
             newest := federation_of(await self._meta.read(GetCharter(), deadline=self._new_deadline()))
         ):
-            admitted(newest.charter.numbered(asker.number), probe.epoch, Askers.MEMBERS)
-        outlook, federation = await self.outlook(deadline=self._new_deadline()), self._meta.view.federation()
+            require_admitted(newest.charter.region_by_number(asker.number), probe.epoch, Askers.MEMBERS)
+        outlook, federation = await self.read_reports(deadline=self._new_deadline()), self._meta.view.federation()
         wanted = () if federation is None else (federation.own.number, *probe.missing)
         return replace(outlook, reports=tuple(report for report in outlook.reports if report.region in wanted))
 
@@ -233,4 +239,4 @@ def _read_phi_gauge(matrix: Matrix | None) -> Reading:
 
 
 def _read_partition_gauge(matrix: Matrix | None) -> Reading:
-    return () if matrix is None else [(1, {"kind": matrix.partition().value})]
+    return () if matrix is None else [(1, {"kind": matrix.classify_partition().value})]

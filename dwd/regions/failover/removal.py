@@ -29,7 +29,7 @@ class RegionRemoveKind:
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         federation = await self._parts.paxos.federation(deadline=self._parts.soon())
-        region = job_spec.region_in(federation.charter, arguments)
+        region = job_spec.parse_region_argument(federation.charter, arguments)
         if region == federation.own:
             raise Conflict(
                 "failover.own_region",
@@ -38,7 +38,7 @@ class RegionRemoveKind:
             )
         transitions.remove(federation.charter, region.number)
         dangers = await self._check_dangers(federation.charter, region, force=force)
-        quorum_warnings = await job_spec.lone_decision(self._parts, region, force=force)
+        quorum_warnings = await job_spec.check_majority(self._parts, region, force=force)
         without = region.number if quorum_warnings else 0
         return JobPlan(
             steps=("remove",),
@@ -46,12 +46,12 @@ class RegionRemoveKind:
             warnings=(*dangers, *quorum_warnings),
             details=FailoverSpec(
                 source=region.number, target=federation.own.number, without=without, forced=force
-            ).encoded(),
+            ).encode(),
         )
 
     async def run(self, job: RunningJob) -> None:
-        spec, checked_config = job_spec.spec_of(job), await self._parts.charter()
-        region = checked_config.numbered(spec.source)
+        spec, checked_config = job_spec.spec_of(job), await self._parts.read_config()
+        region = checked_config.region_by_number(spec.source)
         if region.state is RegionState.REMOVED:
             return
         if not spec.forced:
@@ -65,7 +65,7 @@ class RegionRemoveKind:
         await self._parts.change(amend, without=spec.without)
 
     async def verify(self, job: RunningJob) -> None:
-        region = (await self._parts.charter()).numbered(job_spec.spec_of(job).source)
+        region = (await self._parts.read_config()).region_by_number(job_spec.spec_of(job).source)
         job.conclude(f"region {region.name} is {region.state.name.lower()}")
 
     async def cancelled(self, job: RunningJob) -> None:
@@ -76,7 +76,7 @@ class RegionRemoveKind:
         name, warnings = region.name, list[str]()
 
         def warn_or_refuse(code: str, danger: str, advice: str) -> None:
-            warnings.append(job_spec.overridden(code, danger, advice, force=force))
+            warnings.append(job_spec.require_force(code, danger, advice, force=force))
 
         if broken := ", ".join(_find_endangered_buckets(charter, region)):
             danger = f"these strong buckets would lose their majority or their second copy: {broken}"
@@ -92,8 +92,8 @@ class RegionRemoveKind:
             for successor in successors:
                 if why := await self._parts.gate.why_behind(charter, successor, region):
                     danger = f"{why}; without {name} it may lose later writes, and serve deleted objects again"
-                    warn_or_refuse("failover.old_disks", danger, job_spec.await_catching_up(successor))
-            standing = await self._parts.gate.standing(charter, region, *successors)
+                    warn_or_refuse("failover.old_disks", danger, job_spec.build_catch_up_hint(successor))
+            standing = await self._parts.gate.fetch_status(charter, region, *successors)
         except Unavailable:
             warn_or_refuse(
                 "failover.unreachable",
@@ -120,7 +120,7 @@ class RegionRemoveKind:
         deadline, successors = self._parts.clock.monotonic() + SETTLE_SECONDS, job_spec.successors_of(charter, region)
         while not standing.is_settled and self._parts.clock.monotonic() < deadline:
             await asyncio.sleep(LOOK_SECONDS)
-            standing = await self._parts.gate.standing(charter, region, *successors, mark=standing.mark)
+            standing = await self._parts.gate.fetch_status(charter, region, *successors, mark=standing.mark)
         return standing.is_settled
 
 

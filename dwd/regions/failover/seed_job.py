@@ -52,7 +52,7 @@ class SeedKind:
         estimates = tuple(line for _, line in source_estimates)
         if arguments:
             danger = f"listings in {name} will miss the objects that have not arrived"
-            warning = job_spec.overridden("failover.not_seeded", danger, "wait for seeding to finish", force=force)
+            warning = job_spec.require_force("failover.not_seeded", danger, "wait for seeding to finish", force=force)
             return JobPlan(steps=(SERVE,), estimates=estimates, warnings=(warning,))
         return JobPlan(
             steps=STEPS,
@@ -74,7 +74,7 @@ class SeedKind:
             await self._wait_until_in_sync(job, self._parts.clock.unix_ms())
         else:
             own = (await self._federation()).own
-            await self._parts.change(lambda charter: transitions.seeded(charter, own.number))
+            await self._parts.change(lambda charter: transitions.mark_seeded(charter, own.number))
 
     async def verify(self, job: RunningJob) -> None:
         federation = await self._federation()
@@ -86,13 +86,15 @@ class SeedKind:
     async def _estimate(self, federation: Federation, source: Region) -> tuple[int, str]:
         """Returns the bytes that a region has to send, and a line of the plan."""
         try:
-            status = await self._parts.gate.standing(federation.charter, source, federation.own, without_accounts=True)
+            status = await self._parts.gate.fetch_status(
+                federation.charter, source, federation.own, without_accounts=True
+            )
         except DwError as error:
             return 0, f"from {source.name}: not known yet ({error.message})"
         size, limit = status.arrears.bytes, status.bytes_per_second
         rates = {f"its limit of {format_bytes(limit)}/s": limit} if limit else EXAMPLE_RATES
         times = "".join(f", {format_duration(size / rate)} at {name}" for name, rate in rates.items() if size)
-        return size, f"from {source.name}: {job_spec.lacking(status)}{times}"
+        return size, f"from {source.name}: {job_spec.describe_unreplicated(status)}{times}"
 
     async def _wait_until_seeded(self, job: RunningJob) -> None:
         """Waits until all buckets are known and seeded. Every source queues all objects, but only one copy is sent."""
@@ -101,10 +103,10 @@ class SeedKind:
             federation, began = await self._federation(), parts.clock.monotonic()
             left, blocker = 0, ""
             for source in _pending_sources(federation):
-                status = await parts.gate.standing(federation.charter, source, federation.own, without_parked=True)
+                status = await parts.gate.fetch_status(federation.charter, source, federation.own, without_parked=True)
                 left = max(left, status.arrears.bytes)
                 if status.accounts_differ:
-                    blocker = f"{source.name} to send {job_spec.lacking(status)}"
+                    blocker = f"{source.name} to send {job_spec.describe_unreplicated(status)}"
             if not blocker and (bucket := self._find_unseeded_bucket((await self._federation()).own)):
                 blocker = f"bucket {bucket}, which still reads through to other regions"
             left = left if blocker else 0
@@ -121,7 +123,7 @@ class SeedKind:
             federation = await self._federation()
             for source in _pending_sources(federation):
                 proof = proofs.setdefault(source.number, SyncCheck(since_unix_ms=since_unix_ms))
-                if not await self._parts.anti_entropy.prove(federation.own, source, proof):
+                if not await self._parts.anti_entropy.advance_sync_check(federation.own, source, proof):
                     await job.report(blocker=proof.flaw)
                     break
                 if proof.left:

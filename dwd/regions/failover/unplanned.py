@@ -18,7 +18,7 @@ from dwd.regions.failover.context import FailoverContext
 from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.job_spec import REASON, TO, FailoverSpec
-from dwd.regions.replication.shard_config import held_only_by
+from dwd.regions.replication.shard_config import buckets_only_in
 from dwd.regions.settings import WHEN_CUT_OFF
 
 
@@ -31,25 +31,25 @@ class FenceKind:
         self._parts = parts
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
-        matrix = await self._parts.matrix()
+        matrix = await self._parts.read_health_matrix()
         charter = matrix.federation.charter
-        source = job_spec.region_in(charter, arguments, TO, REASON)
+        source = job_spec.parse_region_argument(charter, arguments, TO, REASON)
         target = job_spec.target_for(matrix, source, arguments)
         spec = FailoverSpec(
             source=source.number, target=target.number, forced=target.seeding or not target.takes_writes
         )
-        transitions.fence(charter, spec.record(FailoverKind.UNPLANNED), opening=spec.forced)
+        transitions.fence(charter, spec.build_record(FailoverKind.UNPLANNED), opening=spec.forced)
         target_warnings = []
         if spec.forced:
             danger = f"{target.name} is not ready, and would be opened although it may lack changes from {source.name}"
             target_warnings.append(
-                job_spec.overridden("failover.target_closed", danger, "specify an open region", force=force)
+                job_spec.require_force("failover.target_closed", danger, "specify an open region", force=force)
             )
-        await self._parts.gate.standing(charter, target)
-        quorum_warnings = await job_spec.lone_decision(self._parts, source, force=force)
+        await self._parts.gate.fetch_status(charter, target)
+        quorum_warnings = await job_spec.check_majority(self._parts, source, force=force)
         silent_ms, stranded_buckets = (
             matrix.silent_ms(source),
-            held_only_by(self._parts.meta.view, source, but_not=[target]),
+            buckets_only_in(self._parts.meta.view, source, but_not=[target]),
         )
         return JobPlan(
             steps=("fence and switch traffic",),
@@ -66,22 +66,22 @@ class FenceKind:
                 f"{source.name} last responded {format_duration(silent_ms / 1000)} ago"
                 if silent_ms
                 else f"{source.name} is not known to be down: a planned failover would not risk any data",
-                _describe_risk(matrix.risk(source, target)),
+                _describe_risk(matrix.estimate_data_loss(source, target)),
                 *await self._parts.describe_readiness(source, target, is_lost=True),
             ),
             warnings=(
                 *target_warnings,
                 *quorum_warnings,
-                *job_spec.unserved(charter, source, target, stranded_buckets),
+                *job_spec.warn_of_unserved_buckets(charter, source, target, stranded_buckets),
             ),
-            details=replace(spec, without=source.number if quorum_warnings else 0).encoded(),
+            details=replace(spec, without=source.number if quorum_warnings else 0).encode(),
         )
 
     async def run(self, job: RunningJob) -> None:
-        spec, matrix = job_spec.spec_of(job), await self._parts.matrix()
-        source, target = map(matrix.federation.charter.numbered, (spec.source, spec.target))
+        spec, matrix = job_spec.spec_of(job), await self._parts.read_health_matrix()
+        source, target = map(matrix.federation.charter.region_by_number, (spec.source, spec.target))
         record = await job_spec.new_record(self._parts, job, FailoverKind.UNPLANNED)
-        record = replace(record, silent_ms=matrix.silent_ms(source), risk=matrix.risk(source, target))
+        record = replace(record, silent_ms=matrix.silent_ms(source), risk=matrix.estimate_data_loss(source, target))
         await self._parts.change(
             lambda charter: transitions.fence(charter, record, opening=spec.forced), without=spec.without
         )
@@ -89,11 +89,11 @@ class FenceKind:
     async def verify(self, job: RunningJob) -> None:
         name = (await job_spec.new_record(self._parts, job, FailoverKind.UNPLANNED)).name
         record = await self._parts.finish(name, without=job_spec.spec_of(job).without)
-        matrix = await self._parts.matrix()
-        source = matrix.federation.charter.numbered(record.source)
+        matrix = await self._parts.read_health_matrix()
+        source = matrix.federation.charter.region_by_number(record.source)
         if lease_ms := matrix.lease_ms(source):
             await job.report(blocker=f"the lease of {source.name} to expire", flush=True)
-            await self._parts.outlast_lease(source, lease_ms)
+            await self._parts.wait_for_lease_expiry(source, lease_ms)
         writes = "rejects writes, as configured" if lease_ms else "may accept writes until it learns of the failover"
         rto = format_duration((record.rto_ms or 0) / 1000)
         job.conclude(f"{job.plan.lines[0]}; {source.name} {writes}; RTO {rto}; {_describe_risk(record.risk)}")
@@ -127,7 +127,7 @@ def _describe_partition_behavior(matrix: Matrix, source: Region) -> str:
 def _describe_risk(risk: Risk | None) -> str:
     if risk is None:
         return "at risk: not known yet, because the region has not reported its lag"
-    amount, rpo = job_spec.changes(risk.operations, risk.bytes), format_duration(risk.rpo_ms / 1000)
+    amount, rpo = job_spec.format_changes(risk.operations, risk.bytes), format_duration(risk.rpo_ms / 1000)
     if risk.is_measured:
         return f"at risk: {amount}; RPO {rpo}"
     if not risk.operations:

@@ -22,7 +22,7 @@ from dwd.regions.membership.config_paxos import ConfigPaxos
 from dwd.regions.membership.ports import Links
 from dwd.regions.replication.lag import backlogs
 from dwd.regions.replication.rollback.watermarks import Watermarks
-from dwd.regions.replication.shard_config import held_only_by, shares_of
+from dwd.regions.replication.shard_config import buckets_only_in, shares_of
 from dwd.regions.replication.throttle import Throttle
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.worker import Progress
@@ -66,7 +66,7 @@ class WriteGate:
             await self._enforce(federation, [group for group in self._meta.shards() if self._meta.leads(group)])
         return Progress.IDLE
 
-    async def standing(
+    async def fetch_status(
         self,
         charter: FederationConfig,
         region: Region,
@@ -129,7 +129,7 @@ class WriteGate:
             await for_each_concurrent(peers, ask, at_once=len(peers))
         return sorted(pending)
 
-    async def follow(self, charter: bytes, teller: Region) -> Federation:
+    async def apply_config(self, charter: bytes, teller: Region) -> Federation:
         """Learns a federation config and applies it, or a newer one, to every shard. Returns the applied federation."""
         await self._paxos.learn(charter, teller=teller, deadline=self._new_deadline())
         federation = await self._paxos.federation(deadline=self._new_deadline())
@@ -144,8 +144,8 @@ class WriteGate:
 
     async def _answer(self, asker: Region, request: AskStanding) -> RegionStanding:
         deadline = self._new_deadline()
-        federation = await self.follow(request.charter, asker)
-        towards = [federation.charter.numbered(number) for number in request.towards]
+        federation = await self.apply_config(request.charter, asker)
+        towards = [federation.charter.region_by_number(number) for number in request.towards]
         mark = request.mark or await self._read_high_watermark(deadline)
         all_backlogs = await backlogs(
             self._meta, bucket=request.bucket, without_parked=request.without_parked, deadline=deadline
@@ -163,8 +163,8 @@ class WriteGate:
         compared = [] if request.without_accounts else towards
         equal = [await self._accounts.is_equal(region, deadline=deadline) for region in compared]
         view = self._meta.view
-        stranded = held_only_by(view, federation.own, but_not=towards)
-        clashing = sorted({row.name for row in unsettled if row.notes.values(LIVE) and view.shared_bucket(row.name)})
+        stranded = buckets_only_in(view, federation.own, but_not=towards)
+        clashing = sorted({row.name for row in unsettled if row.notes.values(LIVE) and view.shared_bucket_id(row.name)})
         return RegionStanding(
             mark=mark,
             arrears=total_backlog(pending, self._clock.unix_ms()),

@@ -14,7 +14,7 @@ from dwd.base.errors import PermissionDenied, Unauthenticated, Unavailable
 from dwd.base.ids import ClusterId
 from dwd.base.regions import Federation, Region, RegionState
 from dwd.net.pki.peers import Peer, PeerKind, parse_identity
-from dwd.net.pki.trust import issuer_in
+from dwd.net.pki.trust import find_issuer
 from dwd.regions.membership.ports import Audience
 
 SERVICE = "dwd.federation.v1.Links"
@@ -47,7 +47,7 @@ class RegionAdmission:
 
     def region_of(self, peer: Peer, epoch: int, audience: Audience) -> Region:
         """Returns the caller's region after checking its state and epoch. Raises PermissionDenied or Unavailable."""
-        return admitted(self._require_federation().charter.numbered(int(peer.name)), epoch, audience)
+        return require_admitted(self._require_federation().charter.region_by_number(int(peer.name)), epoch, audience)
 
     def _require_federation(self) -> Federation:
         federation = self._federation()
@@ -56,7 +56,7 @@ class RegionAdmission:
         return federation
 
 
-def admitted(region: Region, epoch: int, audience: Audience) -> Region:
+def require_admitted(region: Region, epoch: int, audience: Audience) -> Region:
     """Returns the region if it may send the request.
 
     Rejects removed regions and stale epochs unless `audience` allows them.
@@ -78,6 +78,6 @@ def admitted(region: Region, epoch: int, audience: Audience) -> Region:
 
 @lru_cache(maxsize=CERTIFICATES_KEPT_MAX)
 def _identify_if_signed(certificate: bytes, authorities: str, cluster: str) -> Peer | None:
-    if issuer_in(certificate, authorities.encode()) is None:
+    if find_issuer(certificate, authorities.encode()) is None:
         return None
     return parse_identity(certificate, ClusterId(cluster))

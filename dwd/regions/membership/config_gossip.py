@@ -37,19 +37,19 @@ class ConfigGossip:
     async def work(self) -> Progress:
         federation = self._federation_if_member()
         if federation is not None and self._meta.leads(CONTROL_GROUP):
-            await self.greet_all(federation)
-            if federation.own.authorities != authorities_in(self._meta.view.topology()):
+            await self.gossip_with_all(federation)
+            if federation.own.authorities != format_ca_bundle(self._meta.view.topology()):
                 await self._publish(federation)
         return Progress.IDLE
 
-    async def greet_all(self, federation: Federation) -> dict[str, float | DwError]:
+    async def gossip_with_all(self, federation: Federation) -> dict[str, float | DwError]:
         """Gossips with every other region. Returns the response time in seconds, or the error, by region name."""
         results: dict[str, float | DwError] = {}
 
         async def greet(region: Region) -> None:
             began = self._clock.monotonic()
             try:
-                await self._paxos.greet(region, federation.charter, deadline=began + STEP_SECONDS)
+                await self._paxos.exchange_config(region, federation.charter, deadline=began + STEP_SECONDS)
                 results[region.name] = self._clock.monotonic() - began
             except DwError as error:
                 results[region.name] = error
@@ -58,20 +58,22 @@ class ConfigGossip:
         await for_each_concurrent(federation.others(), greet, at_once=len(federation.others()))
         return results
 
-    async def unaware(self) -> tuple[str, ...]:
+    async def publish_authorities(self) -> tuple[str, ...]:
         """Publishes this region's current CAs to all regions. Returns the names of those that could not be updated."""
         federation = self._federation_if_member()
         if federation is None:
             return ()
-        answers = await self.greet_all(await self._publish(federation))
+        answers = await self.gossip_with_all(await self._publish(federation))
         return tuple(sorted(name for name, answer in answers.items() if isinstance(answer, DwError)))
 
     async def _publish(self, federation: Federation) -> Federation:
         deadline = self._clock.monotonic() + CHANGE_SECONDS
-        authorities = authorities_in(await self._meta.read(GetTopology(), deadline=deadline))
+        authorities = format_ca_bundle(await self._meta.read(GetTopology(), deadline=deadline))
 
         def amend(charter: FederationConfig) -> FederationConfig:
-            return with_region(charter, replace(charter.numbered(federation.own.number), authorities=authorities))
+            return with_region(
+                charter, replace(charter.region_by_number(federation.own.number), authorities=authorities)
+            )
 
         await self._paxos.change(amend, deadline=deadline)
         return await self._paxos.federation(deadline=deadline)
@@ -81,6 +83,6 @@ class ConfigGossip:
         return None if federation is None or federation.own.state is RegionState.REMOVED else federation
 
 
-def authorities_in(topology: Topology) -> str:
+def format_ca_bundle(topology: Topology) -> str:
     """Returns a cluster's certificate authorities as the federation config lists them."""
     return bundle_of(sorted(topology.authorities())).decode()

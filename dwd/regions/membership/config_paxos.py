@@ -25,7 +25,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.replication.commands import CharterRow, GetCharter, LearnCharter, VoteOnCharter
 from dwd.meta.core.control.replication.federation_config import decode_charter, encode_charter, federation_of
 from dwd.regions.membership.core.config_changes import secede
-from dwd.regions.membership.core.data_regions import UNVOUCHED, regions_digest, successor, unvouched
+from dwd.regions.membership.core.data_regions import UNVOUCHED, make_next_revision, regions_digest, witness_only_error
 from dwd.regions.membership.messages import Ballot, CharterNews, Greeting
 from dwd.regions.membership.ports import Links
 from dwd.runtime.concurrency import for_each_concurrent
@@ -90,7 +90,7 @@ class ConfigPaxos:
                 proposed = decode_charter(unfinished) if unfinished else amend(base)
                 if proposed == base:
                     return base
-                proposed = successor(base, proposed)
+                proposed = make_next_revision(base, proposed)
                 if federation.own.witness and not unfinished and regions_digest(proposed) != regions_digest(base):
                     message = "a witness cannot change the federation's members or the endpoints of other regions"
                     raise PermissionDenied(
@@ -123,7 +123,7 @@ class ConfigPaxos:
                 return known
             if teller is not None:
                 await self._require_vouched(teller, (encoded,), deadline=deadline)
-            same_cluster = charter.numbered(known.own.number).cluster == known.own.cluster
+            same_cluster = charter.region_by_number(known.own.number).cluster == known.own.cluster
             if charter.roster_revision < known.charter.roster_revision or not same_cluster:
                 message = (
                     f"revision {charter.revision} of the federation configuration is not a valid successor of the "
@@ -145,7 +145,7 @@ class ConfigPaxos:
                 standalone, encode_charter(standalone), replaces=known.charter.revision, deadline=deadline
             )
 
-    async def greet(self, region: Region, charter: FederationConfig, *, deadline: float) -> None:
+    async def exchange_config(self, region: Region, charter: FederationConfig, *, deadline: float) -> None:
         """Exchanges configs with a region, so that both have the newer one. Raises DwError."""
         greeting = Greeting(revision=charter.revision)
         reply = await self._links.ask(region, greeting, deadline=deadline)
@@ -184,7 +184,7 @@ class ConfigPaxos:
         known = {*vouched, *_rosters(row.charter, row.proposal)}
         for charter in map(decode_charter, filter(None, configs)):
             if sender.number != row.own and regions_digest(charter) not in known:
-                raise unvouched(sender, decode_charter(row.charter), charter)
+                raise witness_only_error(sender, decode_charter(row.charter), charter)
 
     async def _collect_votes(
         self, federation: Federation, voters: list[Region], ballot: Ballot, believed: str, deadline: float

@@ -20,11 +20,11 @@ from dwd.meta.core.control.replication.schema import VERSION
 from dwd.net.pki.peers import check_cluster_id
 from dwd.net.pki.tokens import decode_token
 from dwd.net.pki.trust import authorities_of
-from dwd.regions.membership.config_gossip import CHANGE_SECONDS, authorities_in
+from dwd.regions.membership.config_gossip import CHANGE_SECONDS, format_ca_bundle
 from dwd.regions.membership.config_paxos import ConfigPaxos
 from dwd.regions.membership.core import config_changes
 from dwd.regions.membership.messages import Application, CharterNews
-from dwd.regions.membership.rpc.links import apply_with
+from dwd.regions.membership.rpc.links import send_join_request
 
 
 @frozen
@@ -36,7 +36,9 @@ class Enrolment:
     paxos: ConfigPaxos
     clock: Clock
 
-    async def found(self, name: str, endpoints: tuple[str, ...], priority: int, *, deadline: float) -> Federation:
+    async def create_federation(
+        self, name: str, endpoints: tuple[str, ...], priority: int, *, deadline: float
+    ) -> Federation:
         """Makes this cluster the first region. Raises InvalidArgument, Conflict, Unavailable."""
         authorities = await self._read_authorities(deadline)
         known = self.meta.view.federation()
@@ -68,7 +70,7 @@ class Enrolment:
         application = Application(
             cluster=self.cluster, endpoints=endpoints, authorities=authorities, has_buckets=bool(buckets)
         )
-        reply = await apply_with(token, application, self.clock, deadline=deadline)
+        reply = await send_join_request(token, application, self.clock, deadline=deadline)
         return await self.paxos.learn(reply.charter, deadline=deadline)
 
     async def admit(self, token: str, application: Application) -> CharterNews:
@@ -106,7 +108,7 @@ class Enrolment:
                 "some nodes of this cluster may not support regions yet",
                 hint="try again once every node runs this release",
             )
-        return authorities_in(topology)
+        return format_ca_bundle(topology)
 
 
 def _already_member_error(known: Federation) -> Conflict:

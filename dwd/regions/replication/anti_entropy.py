@@ -107,7 +107,7 @@ class AntiEntropy:
             lines = sum(1 + len(result.examples) for result in results)
             if results and (lines >= SLICE_LINES_MAX or self._clock.monotonic() >= pause_at):
                 return results, Bookmark(name)
-            diff, identity = BucketDiff(bucket=name, region=other), view.shared_bucket(name)
+            diff, identity = BucketDiff(bucket=name, region=other), view.shared_bucket_id(name)
             results.append(diff)
             try:
                 partial = frozenset(side.number for side in (own, other) if view.replication(name).is_filtered(side))
@@ -133,7 +133,7 @@ class AntiEntropy:
                     break
         return results, None
 
-    async def prove(self, own: Region, other: Region, proof: SyncCheck) -> bool:
+    async def advance_sync_check(self, own: Region, other: Region, proof: SyncCheck) -> bool:
         """Advances a sync check by one slice and repairs gaps. Returns whether it has passed. Raises DwError."""
         if proof.holds or self._clock.monotonic() < proof.due:
             return proof.holds
@@ -155,12 +155,12 @@ class AntiEntropy:
             proof.due = self._clock.monotonic() + proof.pause_seconds
         return proof.holds
 
-    def doubt(self, region: RegionId) -> None:
+    def start_sync_check(self, region: RegionId) -> None:
         """Starts a new sync check, because the region is or just was unreachable."""
         due = self._clock.monotonic() + self.idle_seconds
         self._sync_checks[region] = SyncCheck(since_unix_ms=self._clock.unix_ms(), due=due)
 
-    def is_healing(self, region: RegionId) -> bool:
+    def is_sync_pending(self, region: RegionId) -> bool:
         """Returns whether the region has a sync check that has not passed yet."""
         return region in self._sync_checks and not self._sync_checks[region].holds
 
@@ -180,9 +180,9 @@ class AntiEntropy:
             elif scheduled.due <= now:
                 await self._continue_pass(federation, region, scheduled)
                 progress = Progress.BUSY
-            if region.state in _REPLICATING_STATES and self.is_healing(region.number):
+            if region.state in _REPLICATING_STATES and self.is_sync_pending(region.number):
                 proof = self._sync_checks[region.number]
-                if await self.prove(federation.own, region, proof):
+                if await self.advance_sync_check(federation.own, region, proof):
                     _log.info(
                         "comparison confirmed that the regions are in sync again",
                         region=region.name,

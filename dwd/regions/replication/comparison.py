@@ -20,7 +20,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId
 from dwd.base.regions import Region
 from dwd.meta.core.shard.replication import anti_entropy
-from dwd.meta.core.shard.replication.anti_entropy import place_of
+from dwd.meta.core.shard.replication.anti_entropy import leaf_sort_key
 from dwd.meta.core.shard.replication.filters import rank_of
 from dwd.meta.core.shard.replication.queries import Delivery, Sighting, TreeNode
 from dwd.meta.core.shard.replication.rows import Slot
@@ -142,13 +142,21 @@ class Comparison:
     async def _compare_page(self, ask: TellSightings) -> Slot | None:
         """Compares one page from each region. Returns the last slot that both cover, or None at the end."""
         region = self.found.region
-        pages = (await self.trees.sightings(region, ask), await self._ask(ask), await self.trees.sightings(region, ask))
+        pages = (
+            await self.trees.list_entries(region, ask),
+            await self._ask(ask),
+            await self.trees.list_entries(region, ask),
+        )
         ends = [page.sightings[-1].slot if page.sightings else None for page in pages if page.more]
-        last_slot = min(ends, key=place_of, default=None)
-        if ends and place_of(last_slot) <= place_of(ask.after):
+        last_slot = min(ends, key=leaf_sort_key, default=None)
+        if ends and leaf_sort_key(last_slot) <= leaf_sort_key(ask.after):
             raise Corrupt("geo.malformed", f"region {region.name} sent a page that does not advance the cursor")
         before, remote, after = (
-            {entry.slot: entry for entry in page.sightings if not ends or place_of(entry.slot) <= place_of(last_slot)}
+            {
+                entry.slot: entry
+                for entry in page.sightings
+                if not ends or leaf_sort_key(entry.slot) <= leaf_sort_key(last_slot)
+            }
             for page in pages
         )
         differences = [

@@ -29,7 +29,7 @@ from dwd.objects.read_through import open_seeding
 from dwd.regions.membership.ports import Ask, Links
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
 from dwd.regions.replication.receiver import unknown_bucket
-from dwd.regions.replication.shard_config import TOMBSTONE_MS_MIN, drop_job, shares_of
+from dwd.regions.replication.shard_config import TOMBSTONE_MS_MIN, find_drop_job, shares_of
 
 NOT_WHOLE = "geo.not_whole"
 BUCKET_GONE = "geo.bucket_gone"
@@ -73,7 +73,7 @@ class CopiesAnswer:
 
     held: tuple[Held, ...]
 
-    def paired(self, asked: Sequence[Sighting]) -> Iterator[tuple[Sighting, Held]]:
+    def pair_with(self, asked: Sequence[Sighting]) -> Iterator[tuple[Sighting, Held]]:
         """Pairs each requested entry with its result. Raises Corrupt if the counts differ."""
         if len(asked) != len(self.held):
             raise Corrupt("geo.malformed", "a region did not return a result for every version")
@@ -117,13 +117,13 @@ class CopyCheck:
         for group, slots in by_group.items():
             query = FindEntries(bucket=ask.bucket, slots=tuple(slots))
             answer = await self._meta.read_group(group, query, deadline=self._new_deadline())
-            horizon = max(answer.horizon, view.bucket_revived(ask.bucket, ask.identity))
+            horizon = max(answer.horizon, view.bucket_undeleted_at(ask.bucket, ask.identity))
             states |= dict.fromkeys(slots, Held(horizon=horizon))
             for entry in answer.entries:
                 register = entry.register
                 states[entry.slot] = Held(
                     dot=register.dot,
-                    dated=register.dated,
+                    dated=register.client_dot,
                     lives=not register.deleted,
                     vector=register.vector,
                     edits=register.notes.seen,
@@ -158,21 +158,21 @@ class CopyCheck:
             raise PermissionDenied("federation.witness", "a witness cannot read or change objects")
         row = (await self._meta.read(GetBucket(name=name), deadline=self._new_deadline())).bucket
         view, federation = self._meta.view, self._meta.view.federation()
-        if view.shared_bucket(name) != identity:
-            notes = view.bucket_notes(name, identity)
+        if view.shared_bucket_id(name) != identity:
+            notes = view.replicated_bucket_state(name, identity)
             if notes.seen and not (notes.values(LIVE) or notes.values(MERGED_INTO)):
                 raise Conflict(BUCKET_GONE, f"bucket {name} was deleted")
-        if row is None or row != view.bucket(name) or federation is None or view.shared_bucket(name) != identity:
+        if row is None or row != view.bucket(name) or federation is None or view.shared_bucket_id(name) != identity:
             raise unknown_bucket(name)
         own, settings = federation.own, view.replication(name)
-        if not settings.holds_all(own) or open_seeding(view, own, settings, name) or drop_job(view, name):
+        if not settings.holds_all(own) or open_seeding(view, own, settings, name) or find_drop_job(view, name):
             raise Conflict(NOT_WHOLE, f"region {own.name} does not have a full copy of bucket {name} yet")
 
     def _new_deadline(self) -> float:
         return self._clock.monotonic() + LOCAL_SECONDS
 
 
-def drops(view: ControlView, bucket: str, copies: Iterable[Copy]) -> dict[GroupId, DropCopies]:
+def build_drop_commands(view: ControlView, bucket: str, copies: Iterable[Copy]) -> dict[GroupId, DropCopies]:
     """Returns the command for each shard that has some of the copies."""
     by_group: defaultdict[GroupId, list[Copy]] = defaultdict(list)
     for copy in copies:

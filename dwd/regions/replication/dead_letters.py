@@ -10,10 +10,10 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.replication.queries import Sighting, SurveyFailures
 from dwd.meta.core.shard.replication.rows import Debt, Slot
 from dwd.regions.replication.horizon_check import has_outlived_bucket
-from dwd.regions.replication.tree import owe
+from dwd.regions.replication.tree import queue_retries
 
 
-async def pages(
+async def list_dead_letters(
     meta: MetaClient, bucket: str, region: RegionId, *, key: str = "", deadline: float
 ) -> AsyncIterator[list[Sighting]]:
     """Yields the dead letters of a bucket, or of one key. Raises as `MetaClient` does."""
@@ -31,11 +31,11 @@ async def pages(
 async def retry(meta: MetaClient, bucket: str, region: RegionId, *, key: str = "", force: bool, deadline: float) -> int:
     """Makes dead letters due now, and returns how many. Those that are refused again are deferred again."""
     count = 0
-    async for page in pages(meta, bucket, region, key=key, deadline=deadline):
+    async for page in list_dead_letters(meta, bucket, region, key=key, deadline=deadline):
         retries = []
         for entry in page:
             reason = entry.reason if has_outlived_bucket(entry.reason) and not force else ""
             retries.append(Debt(slot=entry.slot, changed=entry.changed, reason=reason, forced=force))
-        await owe(meta, bucket, region, retries, deadline=deadline)
+        await queue_retries(meta, bucket, region, retries, deadline=deadline)
         count += len(retries)
     return count

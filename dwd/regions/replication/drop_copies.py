@@ -29,10 +29,10 @@ from dwd.meta.jobs.store import JobStore
 from dwd.meta.records import Records
 from dwd.meta.usage import usage
 from dwd.regions.membership.ports import Links
-from dwd.regions.replication.copies import NOT_WHOLE, AskAboutCopies, Held, drops
+from dwd.regions.replication.copies import NOT_WHOLE, AskAboutCopies, Held, build_drop_commands
 from dwd.regions.replication.lag import backlogs
 from dwd.regions.replication.object_replicator import ASK_SECONDS, LOCAL_SECONDS
-from dwd.regions.replication.shard_config import DROP_COPIES, drop_job, readable_replication
+from dwd.regions.replication.shard_config import DROP_COPIES, find_drop_job, readable_replication
 from dwd.regions.replication.tree import Trees
 from dwd.runtime.worker import Progress
 
@@ -79,7 +79,7 @@ class DropCopiesKind:
             warnings=("forced: a copy that none of the bucket's regions has is assumed deleted, and is dropped too",)
             if force
             else (),
-            total=await self.copies(bucket),
+            total=await self.count_copies(bucket),
             unit="versions",
             details=FORCED if force else b"",
         )
@@ -90,7 +90,7 @@ class DropCopiesKind:
             done, key, name = json.loads(job.cursor)
             after = Slot(key=key, name=name)
         first = (await self._find_full_replicas(bucket))[0]
-        async for page in self._trees.pages(first, bucket, self._meta.view.shared_bucket(bucket), after):
+        async for page in self._trees.pages(first, bucket, self._meta.view.shared_bucket_id(bucket), after):
             if losers := await self._compare(bucket, page, first, forced=job.plan.details == FORCED):
                 await self._drop(job, bucket, losers)  # they become conflict records, which travel to the holders
                 raise _copies_needed_error(f"{losers[0].slot.key!r} conflicts with a write from another region")
@@ -102,7 +102,7 @@ class DropCopiesKind:
 
     async def verify(self, job: RunningJob) -> None:
         bucket = job.arguments["bucket"]
-        if remaining := await self.copies(bucket):
+        if remaining := await self.count_copies(bucket):
             copies = counted(remaining, "new copy", "new copies")
             raise Conflict(
                 "geo.copies_left", f"{copies} in bucket {bucket} arrived while the others were being dropped"
@@ -113,14 +113,14 @@ class DropCopiesKind:
     async def cancelled(self, job: RunningJob) -> None:
         """Undoes nothing, because the bucket's regions have everything that was dropped."""
 
-    async def copies(self, bucket: str) -> int:
+    async def count_copies(self, bucket: str) -> int:
         """Returns the number of the bucket's versions stored in this region."""
         return sum([row.objects async for row in usage(self._meta, [bucket], deadline=self._new_deadline())])
 
     async def _find_full_replicas(self, bucket: str) -> list[Region]:
         await self._meta.refresh_view(deadline=self._new_deadline())
         view, federation = self._meta.view, self._meta.view.federation()
-        if federation is None or not view.shared_bucket(bucket):
+        if federation is None or not view.shared_bucket_id(bucket):
             raise NotFound("objects.no_such_bucket", f"shared bucket {bucket[:64]!r} not found")
         settings = view.replication(bucket)
         if settings.holds(federation.own):
@@ -169,7 +169,7 @@ class DropCopiesKind:
         return losers
 
     async def _ask(self, holder: Region, bucket: str, versions: Sequence[Sighting]) -> list[Held]:
-        identity, slots = self._meta.view.shared_bucket(bucket), tuple(entry.slot for entry in versions)
+        identity, slots = self._meta.view.shared_bucket_id(bucket), tuple(entry.slot for entry in versions)
         request = AskAboutCopies(bucket=bucket, identity=identity, slots=slots, leaving=True)
         try:
             answer = await self._links.ask(holder, request, deadline=self._clock.monotonic() + ASK_SECONDS)
@@ -177,10 +177,10 @@ class DropCopiesKind:
             if error.code != NOT_WHOLE:
                 raise
             raise _copies_needed_error(error.message) from error
-        return [held for _, held in answer.paired(versions)]
+        return [held for _, held in answer.pair_with(versions)]
 
     async def _drop(self, job: RunningJob, bucket: str, copies: Iterable[Copy]) -> None:
-        for group, command in drops(self._meta.view, bucket, copies).items():
+        for group, command in build_drop_commands(self._meta.view, bucket, copies).items():
             await job.shard(group, command)
 
     def _new_deadline(self) -> float:
@@ -208,14 +208,14 @@ class LeftBuckets:
         ]
         self._due = {move: self._due.get(move, 0.0) for move in moves}
         for move, due in self._due.items():
-            if due <= self._clock.monotonic() and not drop_job(view, move[0]):
+            if due <= self._clock.monotonic() and not find_drop_job(view, move[0]):
                 with suppress(Unavailable, Conflict, NotFound):
                     await self._start(move[0])
                     self._due[move] = self._clock.monotonic() + AGAIN_SECONDS
         return Progress.IDLE
 
     async def _start(self, bucket: str) -> None:
-        if await self._kind.copies(bucket):
+        if await self._kind.count_copies(bucket):
             deadline = self._clock.monotonic() + LOCAL_SECONDS
             await self._jobs.start(
                 DROP_COPIES, {"bucket": bucket}, agreed="", force=False, asked_by=self.name, deadline=deadline

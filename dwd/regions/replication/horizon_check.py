@@ -18,12 +18,12 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, Stamp, stamp_ms
 from dwd.base.regions import Region, RegionState
 from dwd.meta.client import MetaClient
-from dwd.meta.core.shard.replication.merge import maybe_deleted
+from dwd.meta.core.shard.replication.merge import make_maybe_deleted_error
 from dwd.meta.core.shard.replication.queries import FindEntries
 from dwd.meta.core.shard.replication.rows import Debt, Slot
-from dwd.meta.core.stored_texts import reworded_error
+from dwd.meta.core.stored_texts import reword_error
 from dwd.regions.membership.ports import Ask, Links
-from dwd.regions.replication.messages import OFFERED_MAX, Acknowledgement, Offer, Offered, failed
+from dwd.regions.replication.messages import OFFERED_MAX, Acknowledgement, Offer, Offered, error_to_ack
 from dwd.regions.replication.object_replicator import ObjectReplicator
 from dwd.regions.replication.shard_config import TOMBSTONE_MS_MIN, require_holders
 from dwd.runtime.concurrency import for_each_concurrent
@@ -32,7 +32,7 @@ DOUBT_MS = TOMBSTONE_MS_MIN - 3_600_000
 """The age below which no region can have collected a version's tombstone, even with a clock an hour ahead."""
 ASK_SECONDS = 10.0
 _BUCKET_DELETED_CODE = "geo.bucket_was_deleted"
-OUTLIVED_BUCKET = failed(
+OUTLIVED_BUCKET = error_to_ack(
     Conflict(
         _BUCKET_DELETED_CODE,
         "the region had this version before the bucket was deleted, so the version was probably deleted too",
@@ -73,7 +73,9 @@ class HorizonCheck:
         self._meta, self._links, self._clock = meta, links, clock
         links.serve(AskAboutDoubts, self._answer)
 
-    async def objections(self, sender: Region, offer: Offer, new: Iterable[Offered]) -> dict[Slot, Acknowledgement]:
+    async def find_rejections(
+        self, sender: Region, offer: Offer, new: Iterable[Offered]
+    ) -> dict[Slot, Acknowledgement]:
         """Returns a rejection for each `new` version that must not be accepted. Recent versions need no remote call."""
         view, old_unix_ms = self._meta.view, self._clock.unix_ms() - DOUBT_MS
         old = (item for item in new if item.content is not None and stamp_ms(item.vouched) < old_unix_ms)
@@ -92,7 +94,7 @@ class HorizonCheck:
             raise InvalidArgument("geo.malformed", f"a request can contain at most {OFFERED_MAX} versions")
         require_holders(view, bucket, asking)
         by_group: defaultdict[GroupId, list[Doubt]] = defaultdict(list)
-        for doubt in request.doubts if view.shared_bucket(bucket) == request.identity else ():
+        for doubt in request.doubts if view.shared_bucket_id(bucket) == request.identity else ():
             by_group[view.group_of(bucket, doubt.slot.key)].append(doubt)
         slots: list[Slot] = []
         for group, doubts in by_group.items():
@@ -111,7 +113,7 @@ def has_outlived_bucket(reason: str) -> bool:
     return _BUCKET_DELETED_CODE in reason
 
 
-async def vouch_for(replicator: ObjectReplicator, owed: list[Debt], sifted: int) -> list[Debt]:
+async def force_filtered_entries(replicator: ObjectReplicator, owed: list[Debt], sifted: int) -> list[Debt]:
     """Marks entries that earlier filters excluded as forced, since they may predate the receiver's tombstone horizon.
 
     An entry is unchanged if another region rejects it or does not answer. If the version exists, that region sends it
@@ -119,7 +121,7 @@ async def vouch_for(replicator: ObjectReplicator, owed: list[Debt], sifted: int)
     """
     view, clock, bucket = replicator.context.meta.view, replicator.context.clock, replicator.row.name
     settings, federation = view.replication(bucket), view.federation()
-    peers = filter(settings.knows_all, () if federation is None else federation.peers())
+    peers = filter(settings.is_settled_replica, () if federation is None else federation.peers())
     informed_peers = [peer for peer in peers if peer.number != replicator.region.number]
     to_force = {entry.slot: entry.changed for entry in owed if entry.changed <= sifted}
     old = [
@@ -152,9 +154,9 @@ async def _collect_rejections(
             raise
         except DwError as error:
             for doubt in request.doubts:
-                rejections.setdefault(doubt.slot, failed(_unconfirmed_error(region, error)))
+                rejections.setdefault(doubt.slot, error_to_ack(_unconfirmed_error(region, error)))
         else:
-            rejections.update(dict.fromkeys(answer.slots, failed(reworded_error(maybe_deleted()))))
+            rejections.update(dict.fromkeys(answer.slots, error_to_ack(reword_error(make_maybe_deleted_error()))))
 
     unfenced = [holder for holder in holders if holder.state is not RegionState.FENCED]
     await for_each_concurrent(unfenced, ask, at_once=len(unfenced))

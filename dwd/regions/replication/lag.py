@@ -48,10 +48,10 @@ async def backlogs(
     per_shard: list[Backlog] = []
     for group in meta.holders(bucket) if bucket else meta.shards():
         per_shard += await shard_backlogs(meta, group, bucket=bucket, without_parked=without_parked, deadline=deadline)
-    return summed(per_shard)
+    return sum_backlogs(per_shard)
 
 
-def summed(found: Iterable[Backlog]) -> tuple[Backlog, ...]:
+def sum_backlogs(found: Iterable[Backlog]) -> tuple[Backlog, ...]:
     """Sums the backlogs by bucket and region, and returns them sorted."""
     sums: dict[tuple[str, RegionId], Backlog] = {}
     for backlog in found:
@@ -91,7 +91,7 @@ async def _read_bucket_backlogs(
     peers = _filters_by_peer(meta, federation, row, share)
     by_region: dict[RegionId, Backlog] = {}
     following: set[RegionId] = set()
-    if share is not None and (share.created, share.identity) == (row.created, meta.view.shared_bucket(row.name)):
+    if share is not None and (share.created, share.identity) == (row.created, meta.view.shared_bucket_id(row.name)):
         following = (
             set() if share.adopting else {feed.region for feed in share.feeds if feed.filters == peers.get(feed.region)}
         )

@@ -16,7 +16,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.replication.rows import Backlog
-from dwd.regions.replication.lag import Lag, lag_of, shard_backlogs, summed
+from dwd.regions.replication.lag import Lag, lag_of, shard_backlogs, sum_backlogs
 from dwd.runtime.observability.metrics import Audience, Gauge, Reading, gauge
 from dwd.runtime.worker import Progress
 
@@ -99,12 +99,12 @@ class LagWatch:
         """Returns the backlogs before they were summed."""
         return {group: scan.backlogs for group, scan in self._scans.items()}
 
-    def control_changed(self) -> None:
+    def invalidate(self) -> None:
         """Invalidates the cached scans, so that every shard is reread."""
         self._control += 1
 
     @contextmanager
-    def exported(self) -> Iterator[None]:
+    def export_gauges(self) -> Iterator[None]:
         """Exports the gauges while the context is open. Each node reports the whole region, so aggregate with max."""
         with ExitStack() as stack:
             for instrument, pick in _GAUGES.items():
@@ -118,7 +118,7 @@ class LagWatch:
             return Progress.IDLE
         began, now_unix_ms = self._clock.monotonic(), self._clock.unix_ms()
         self._scans = {group: await self._scan(group) for group in self._meta.shards()}
-        self.backlogs = summed(backlog for scan in self._scans.values() for backlog in scan.backlogs)
+        self.backlogs = sum_backlogs(backlog for scan in self._scans.values() for backlog in scan.backlogs)
         self._by_bucket = {}
         for backlog in self.backlogs:
             self._by_bucket.setdefault(backlog.bucket, []).append(backlog)

@@ -17,7 +17,7 @@ from dwd.regions.replication.lag_watch import LagWatch
 from dwd.regions.replication.messages import Acknowledgement
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
 from dwd.regions.replication.quorum import AskKeyState, AskToCarry, Quorum, key_state
-from dwd.regions.replication.read_through_server import bucket_asked_for
+from dwd.regions.replication.read_through_server import require_shared_bucket
 from dwd.regions.replication.sender import Sender
 from dwd.runtime.observability.metrics import Audience, counter
 
@@ -83,18 +83,21 @@ class Levels:
         if worst is not None and federation is not None:
             seconds = (self._clock.unix_ms() - stamp_ms(worst.oldest)) / 1000
             if seconds >= scan_age:
-                return seconds, f"region {federation.charter.numbered(worst.region).name} is {seconds:.0f} s behind"
+                return (
+                    seconds,
+                    f"region {federation.charter.region_by_number(worst.region).name} is {seconds:.0f} s behind",
+                )
         return scan_age, "its lag is not known yet" if math.isinf(
             scan_age
         ) else f"its lag was last measured {scan_age:.0f} s ago"
 
     async def _report_key_state(self, asking: Region, request: AskKeyState) -> KeyStateAnswer:
-        bucket_asked_for(self._meta.view, asking, request.query.bucket, request.query.identity)
+        require_shared_bucket(self._meta.view, asking, request.query.bucket, request.query.identity)
         return await key_state(self._meta, request.query, deadline=self._clock.monotonic() + LOCAL_SECONDS)
 
     async def _send_version(self, asking: Region, request: AskToCarry) -> Acknowledgement:
-        row = bucket_asked_for(self._meta.view, asking, request.bucket, request.identity)
-        return await self._sender.replicator(asking, row).carry(request.slot)
+        row = require_shared_bucket(self._meta.view, asking, request.bucket, request.identity)
+        return await self._sender.replicator(asking, row).send_version(request.slot)
 
 
 def pause_seconds(lag_seconds: float, rpo_seconds: int) -> float:

@@ -142,7 +142,7 @@ class SendBlock:
     staged: OfferPiece | None = None
 
 
-def failed(error: DwError) -> Acknowledgement:
+def error_to_ack(error: DwError) -> Acknowledgement:
     """Converts an error to an acknowledgment: DEFERRED if it is retryable, and REFUSED otherwise."""
     reason = f"{error}; {error.hint}" if error.hint else str(error)
     reception = Reception.DEFERRED if error.retryable else Reception.REFUSED

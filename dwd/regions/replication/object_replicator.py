@@ -21,7 +21,7 @@ from dwd.meta.core.shard.replication.rows import Content, Parcel, Slot
 from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.meta.view import ControlView
 from dwd.objects.context import Context
-from dwd.objects.core.headers import decode_more
+from dwd.objects.core.headers import decode_if_extended
 from dwd.regions.membership.ports import Links
 from dwd.regions.replication import payload_codec, replacements
 from dwd.regions.replication.block_pipeline import BlockProgress, send_blocks
@@ -38,7 +38,7 @@ from dwd.regions.replication.messages import (
     Piece,
     Reception,
     SendBlock,
-    failed,
+    error_to_ack,
 )
 from dwd.regions.replication.send_window import BYTES_MIN, SendWindow
 from dwd.regions.replication.throttle import Throttle
@@ -112,7 +112,7 @@ class ObjectReplicator:
         federation = self.context.meta.view.federation()
         if federation is None or federation.own.state in HALTED:
             return True
-        return federation.charter.numbered(self.region.number).state in HALTED
+        return federation.charter.region_by_number(self.region.number).state in HALTED
 
     async def offer(self, parcels: Sequence[Parcel]) -> list[Acknowledgement]:
         """Offers versions in batches, with everything except their blocks."""
@@ -120,7 +120,7 @@ class ObjectReplicator:
 
         async def send(first: int) -> None:
             batch = parcels[first : first + OFFERED_MAX]
-            async with self.reserve(sum(item.weight for item in batch), Offer):
+            async with self.reserve(sum(item.size_bytes for item in batch), Offer):
                 answers[first : first + len(batch)] = await self._ask(
                     [self._encode_or_omit_content(item) for item in batch]
                 )
@@ -128,7 +128,7 @@ class ObjectReplicator:
         await for_each_concurrent(range(0, len(parcels), OFFERED_MAX), send, at_once=OFFERS_AT_ONCE)
         return answers
 
-    async def carry(self, slot: Slot, *, forced: bool = False) -> Acknowledgement:
+    async def send_version(self, slot: Slot, *, forced: bool = False) -> Acknowledgement:
         """Sends the slot's current version with its bytes. WANTED means that more remains, so call again.
 
         `forced` makes the region accept the version even if it may have deleted it long ago.
@@ -152,7 +152,7 @@ class ObjectReplicator:
 
     def reserve(self, size: int, line: type) -> AbstractAsyncContextManager[None, None]:
         """Reserves transfer memory, with a long timeout. A timeout would cancel the batch and waste its sent bytes."""
-        return self.room.holding(size, deadline=self.room.soon(SLOW_LINK_SECONDS), line=line)
+        return self.room.hold(size, deadline=self.room.deadline_after(SLOW_LINK_SECONDS), line=line)
 
     async def send_for_leader(self, order: SendBlock) -> Acknowledgement:
         """Sends a block that the shard's leader delegated, and has reserved in the leader's own window.
@@ -163,7 +163,7 @@ class ObjectReplicator:
         return await self._send_piece(order, piece)
 
     async def _send_conflict_resolution(self, tombstone: Offered, *, forced: bool) -> Acknowledgement:
-        tombstone, withheld = await replacements.withhold(
+        tombstone, withheld = await replacements.prepare_tombstone(
             self.context.meta,
             self.row.name,
             tombstone,
@@ -186,7 +186,7 @@ class ObjectReplicator:
             self.window.release(reservation)
 
     async def _send_in_pieces(self, version: Offered, content: Content, wanted: Acknowledgement) -> Acknowledgement:
-        ends, storage_class = list(accumulate(content.list_sizes)), decode_more(content.headers).storage_class
+        ends, storage_class = list(accumulate(content.list_sizes)), decode_if_extended(content.headers).storage_class
         is_replaced = False
 
         async def list_blocks(offset: int) -> AsyncGenerator[PlacedBlock, None]:
@@ -299,7 +299,7 @@ class ObjectReplicator:
         _SECONDS.record(self.context.clock.monotonic() - began, region=self.region.name)
 
     def _encode_or_omit_content(self, parcel: Parcel) -> Offered:
-        """Encodes a version, omitting its content if its key is disabled. `carry` reports that error later."""
+        """Encodes a version, omitting its content if its key is disabled. `send_version` reports that error later."""
         entry = parcel.entry
         version = self._encode_version(parcel, entry.changed)
         if isinstance(version, Offered):
@@ -308,9 +308,9 @@ class ObjectReplicator:
 
     def _encode_version(self, parcel: Parcel, vouched: Stamp) -> Offered | Acknowledgement:
         try:
-            return payload_codec.offered(self.context.keys, self.row, parcel, vouched)
+            return payload_codec.encode_offer(self.context.keys, self.row, parcel, vouched)
         except DwError as error:
-            return failed(error)
+            return error_to_ack(error)
 
     async def _read(self, placed: PlacedBlock) -> Piece | Acknowledgement:
         try:
@@ -318,7 +318,7 @@ class ObjectReplicator:
         except InvariantViolation:
             raise
         except DwError as error:  # repair may have moved the block, or will repair it
-            return replace(failed(error), reception=Reception.DEFERRED)
+            return replace(error_to_ack(error), reception=Reception.DEFERRED)
 
     async def _read_version(self, slot: Slot, offset: int) -> Parcel | None:
         meta, query = self.context.meta, GetParcel(bucket=self.row.name, slot=slot, offset=offset)
@@ -333,5 +333,5 @@ class ObjectReplicator:
 
 def awaited_count(view: ControlView) -> Failover | None:
     """Returns the failover whose RPO this region has to correct before it sends anything."""
-    fence = None if (federation := view.federation()) is None else federation.uncounted_fence()
+    fence = None if (federation := view.federation()) is None else federation.find_unassessed_failover()
     return None if fence is None or view.topology().setting(SENT_UNCOUNTED) == fence.name else fence

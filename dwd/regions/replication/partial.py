@@ -18,7 +18,7 @@ from dwd.regions.replication.messages import Offered
 from dwd.regions.replication.shard_config import readable_replication
 
 
-async def follows_what_is_held(
+async def has_same_or_earlier(
     meta: MetaClient, bucket: str, one: Offered, here: Register | None, *, deadline: float
 ) -> bool:
     """Returns whether this region holds the version, or an earlier one of its key."""
@@ -27,7 +27,7 @@ async def follows_what_is_held(
     return any(ahead < 0 for ahead, _ in await _find_key_versions(meta, bucket, one, deadline))
 
 
-async def owe_what_followed(meta: MetaClient, bucket: str, sender: Region, one: Offered, *, deadline: float) -> None:
+async def queue_later_versions(meta: MetaClient, bucket: str, sender: Region, one: Offered, *, deadline: float) -> None:
     """Queues a key's next and newest versions, and later edits, for a sender that is a partial replica."""
     settings, federation = readable_replication(meta.view, bucket), meta.view.federation()
     if settings is None or not settings.rules or federation is None or one.register.deleted:
@@ -55,8 +55,8 @@ async def _find_key_versions(
     meta: MetaClient, bucket: str, offered: Offered, deadline: float
 ) -> list[tuple[int, SharedEntry]]:
     """Returns versions of the key, each with how far it is ahead of the one that is offered."""
-    if not (rank := rank_of(offered.slot, offered.register.dated)):
+    if not (rank := rank_of(offered.slot, offered.register.client_dot)):
         return []
     query = FindRelatives(bucket=bucket, key=offered.slot.key, rank=rank)
     answer = await meta.read_key(bucket, query.key, query, deadline=deadline)
-    return [(rank_of(entry.slot, entry.register.dated) - rank, entry) for entry in answer.entries]
+    return [(rank_of(entry.slot, entry.register.client_dot) - rank, entry) for entry in answer.entries]

@@ -25,9 +25,9 @@ from dwd.meta.core.shard.put import INLINE_SEALING_BYTES_MAX
 from dwd.meta.core.shard.replication.rows import Content, Parcel
 from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.net.keys.data_keys import Scheme, WrappingKey, decode_key_envelope, encode_key_envelope
-from dwd.objects.at_rest import ObjectKeys, Unsealer, owner_of
+from dwd.objects.at_rest import ObjectKeys, Unsealer, encryption_context
 from dwd.objects.context import Context, policy_for
-from dwd.objects.core.headers import decode_more, encode_headers
+from dwd.objects.core.headers import decode_if_extended, encode_headers
 from dwd.objects.core.packing import PackedBlock, Packer
 from dwd.objects.upload import HASH_INLINE_BYTES_MAX, Target
 from dwd.regions.replication.messages import Offered, Piece
@@ -38,13 +38,13 @@ A = TypeVar("A")
 _WIRE_PACKER = Packer(level=1, cipher=None)
 
 
-def offered(keys: ObjectKeys, row: BucketRow, parcel: Parcel, vouched: Stamp) -> Offered:
+def encode_offer(keys: ObjectKeys, row: BucketRow, parcel: Parcel, vouched: Stamp) -> Offered:
     """Encodes a version for an offer, without its blocks. Raises whatever `ObjectKeys` raises."""
     slot, content, inline = parcel.entry.slot, parcel.content, None
     if content is not None:
-        content = bare_content(keys, row, slot.key, content)
+        content = unwrap_content_key(keys, row, slot.key, content)
     if parcel.inline is not None:
-        data = keys.bucket(row).inline.open(parcel.inline, context=owner_of(row.name, slot.key))
+        data = keys.bucket(row).inline.open(parcel.inline, context=encryption_context(row.name, slot.key))
         inline = _compress_piece(Piece(data=data, wire_packing=0, length=len(data), crc32c=crc32c(data)))
     return Offered(
         slot=slot,
@@ -56,7 +56,7 @@ def offered(keys: ObjectKeys, row: BucketRow, parcel: Parcel, vouched: Stamp) ->
     )
 
 
-def bare_content(keys: ObjectKeys, row: BucketRow, key: str, content: Content) -> Content:
+def unwrap_content_key(keys: ObjectKeys, row: BucketRow, key: str, content: Content) -> Content:
     """Returns the content with its data key unwrapped. Raises Corrupt, or whatever `ObjectKeys` raises."""
     if not content.sealing:
         return content
@@ -89,12 +89,12 @@ async def read_extent(context: Context, placed: PlacedBlock, *, deadline: float)
     return piece
 
 
-def own_content(keys: ObjectKeys, row: BucketRow, key: str, content: Content) -> Content:
+def import_content(keys: ObjectKeys, row: BucketRow, key: str, content: Content) -> Content:
     """Prepares received content for local storage by wrapping its data key and clearing its restore status.
 
     Raises Corrupt, or whatever `ObjectKeys` raises.
     """
-    headers = decode_more(content.headers)
+    headers = decode_if_extended(content.headers)
     if headers.restored_until_ms:  # the restored copy is the other region's
         content = replace(content, headers=encode_headers(replace(headers, restored_until_ms=0)))
     if content.sealing:
@@ -102,10 +102,10 @@ def own_content(keys: ObjectKeys, row: BucketRow, key: str, content: Content) ->
     return content
 
 
-def own_inline(keys: ObjectKeys, row: BucketRow, key: str, piece: Piece) -> bytes:
+def import_inline(keys: ObjectKeys, row: BucketRow, key: str, piece: Piece) -> bytes:
     """Returns inline bytes, encrypted with this region's bucket key. Raises Corrupt, InvalidArgument."""
     data = _unpack_and_verify(piece, INLINE_BYTES_MAX + INLINE_SEALING_BYTES_MAX)
-    return keys.bucket(row).inline.seal(data, context=owner_of(row.name, key))
+    return keys.bucket(row).inline.seal(data, context=encryption_context(row.name, key))
 
 
 async def store_piece(context: Context, target: Target, piece: Piece, *, deadline: float) -> StoredBlock:
@@ -114,18 +114,20 @@ async def store_piece(context: Context, target: Target, piece: Piece, *, deadlin
     owner = Owner(bucket=target.row.name, key=target.key)
     if not 0 < piece.length <= PACKED_BLOCK_BYTES_MAX:
         raise InvalidArgument("geo.malformed", f"a block must be 1 to {PACKED_BLOCK_BYTES_MAX} bytes")
-    async with context.budgets.writing.holding(piece.length, deadline=deadline, line=__name__):
+    async with context.budgets.writing.hold(piece.length, deadline=deadline, line=__name__):
         data = await _offload_if_large(context, partial(_unpack_and_verify, bytes_max=PACKED_BLOCK_BYTES_MAX), piece)
         stored = await context.blocks.write(data, policy=policy, owner=owner, deadline=deadline)
     return replace(stored, plain=piece.plain, packing=piece.packing)
 
 
-def opened(piece: Piece, unsealer: Unsealer, *, within: int, salt: bytes) -> Buffer:
+def decode_piece(piece: Piece, unsealer: Unsealer, *, within: int, salt: bytes) -> Buffer:
     """Verifies, decrypts and decompresses a block. Raises Corrupt or InvalidArgument."""
     data, plain = _unpack_and_verify(piece, PACKED_BLOCK_BYTES_MAX), piece.plain or piece.length
     if not 0 < plain <= PACKED_BLOCK_BYTES_MAX:
         raise InvalidArgument("geo.malformed", f"a block must be 1 to {PACKED_BLOCK_BYTES_MAX} bytes")
-    packed = unsealer.block(packing=piece.packing, length=piece.length, plain_length=plain, position=within, salt=salt)
+    packed = unsealer.block_decoder(
+        packing=piece.packing, length=piece.length, plain_length=plain, position=within, salt=salt
+    )
     return data if packed is None else packed.unpack(data, 0, plain, None)
 
 
@@ -135,8 +137,8 @@ def _rewrap_data_key(
     sealing = decode_key_envelope(encoded)
     if not sealing.box or sealing.scheme is Scheme.CUSTOMER:
         return encoded
-    wrapping = keys.named(sealing.name) if sealing.name else keys.bucket(row)
-    return encode_key_envelope(replace(sealing, box=change(wrapping, sealing.box, owner_of(row.name, key))))
+    wrapping = keys.named_key(sealing.name) if sealing.name else keys.bucket(row)
+    return encode_key_envelope(replace(sealing, box=change(wrapping, sealing.box, encryption_context(row.name, key))))
 
 
 def _extract_extent(block: Piece, placed: PlacedBlock) -> Piece:

@@ -27,7 +27,7 @@ from dwd.base.frozen import frozen
 from dwd.base.regions import Region, RegionState
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.replication.entries import not_shared
+from dwd.meta.core.shard.replication.entries import make_not_replicated_error
 from dwd.meta.core.shard.replication.queries import GetKeyState, KeyStateAnswer
 from dwd.meta.core.shard.replication.rows import Parcel, SharedEntry, Slot
 from dwd.objects.context import Context
@@ -57,7 +57,7 @@ class AskKeyState(Ask[KeyStateAnswer]):
 
 @frozen
 class AskToCarry(Ask[Acknowledgement]):
-    """Asks a region to send a version to the caller, with one call of `ObjectReplicator.carry`."""
+    """Asks a region to send a version to the caller, with one call of `ObjectReplicator.send_version`."""
 
     bucket: str
     identity: int
@@ -122,7 +122,7 @@ class Quorum:
     async def _learn_from(self, version: int, floor: int, region: Region) -> None:
         async def fetch(entry: SharedEntry) -> None:
             request = AskToCarry(bucket=query.bucket, identity=query.identity, slot=entry.slot)
-            await until_taken(partial(self._links.ask, region, request, deadline=self._deadline))
+            await retry_until_accepted(partial(self._links.ask, region, request, deadline=self._deadline))
 
         query = self._query(version, floor)
         while True:
@@ -140,7 +140,7 @@ class Quorum:
 
     async def _replicate_to(self, version: int, region: Region) -> None:
         async def send(entry: SharedEntry) -> None:
-            await until_taken(partial(replicator.carry, entry.slot))
+            await retry_until_accepted(partial(replicator.send_version, entry.slot))
 
         replicator, floor = self._replicator(region, self._row), 0
         while True:
@@ -162,7 +162,7 @@ class Quorum:
 
         async def attempt(region: Region) -> None:
             try:
-                require_exchange(self._own, region)
+                require_replicating(self._own, region)
                 await act(region)
             except DwError as error:
                 missing[region.name] = error.message
@@ -208,7 +208,7 @@ class Quorum:
         )
 
     def _query(self, version: int, floor: int) -> GetKeyState:
-        identity = self._meta.view.shared_bucket(self._row.name)
+        identity = self._meta.view.shared_bucket_id(self._row.name)
         return GetKeyState(bucket=self._row.name, identity=identity, key=self._key, version=version, floor=floor)
 
     def _no_quorum_error(self, missing: dict[str, str]) -> Unavailable:
@@ -232,11 +232,11 @@ async def key_state(meta: MetaClient, query: GetKeyState, *, deadline: float) ->
     """Returns this region's versions of a key. Raises Unavailable while some may lack replication entries."""
     answer = await meta.read_key(query.bucket, query.key, query, deadline=deadline)
     if not answer.ready:
-        raise not_shared(query.bucket)
+        raise make_not_replicated_error(query.bucket)
     return answer
 
 
-def require_exchange(*regions: Region) -> None:
+def require_replicating(*regions: Region) -> None:
     """Raises Conflict geo.halted if any of the regions is paused or removed."""
     for region in regions:
         if region.state in {RegionState.PAUSED, RegionState.REMOVED}:
@@ -252,7 +252,7 @@ def _find_new_entries(held: dict[Slot, SharedEntry], page: KeyStateAnswer) -> li
     ]
 
 
-async def until_taken(turn: Callable[[], Awaitable[Acknowledgement]], pauses: tuple[float, ...] = ()) -> None:
+async def retry_until_accepted(turn: Callable[[], Awaitable[Acknowledgement]], pauses: tuple[float, ...] = ()) -> None:
     """Calls `turn` until the version is accepted. After each deferral, sleeps for the next of `pauses`, in seconds.
 
     Raises Unavailable geo.deferred when the pauses run out, or Conflict geo.refused.

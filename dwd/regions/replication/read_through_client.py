@@ -40,8 +40,8 @@ from dwd.regions.replication.quorum import (
     AskKeyState,
     AskToCarry,
     key_state,
-    require_exchange,
-    until_taken,
+    require_replicating,
+    retry_until_accepted,
 )
 from dwd.regions.replication.read_through_server import LendBlock, LendVersion
 from dwd.runtime.budget import ByteBudget
@@ -112,8 +112,8 @@ class RemoteVersion:
             raise Corrupt("geo.malformed", f"region {self.lender.name} returned a version without content")
         _REMOTE_READS.add(region=self.lender.name)
         self.blocks.bytes_max = min(BLOCK_BYTES, max(CHARGE_BYTES_MIN, reply.content.size))
-        inline = None if reply.inline is None else payload_codec.own_inline(keys, self.row, key, reply.inline)
-        return payload_codec.own_content(keys, self.row, key, reply.content), inline
+        inline = None if reply.inline is None else payload_codec.import_inline(keys, self.row, key, reply.inline)
+        return payload_codec.import_content(keys, self.row, key, reply.content), inline
 
     async def chunks(self, wanted: ByteRange, unsealer: Unsealer) -> AsyncGenerator[Buffer, None]:
         """Yields the bytes of a range.
@@ -122,9 +122,9 @@ class RemoteVersion:
         """
         position, clock, first_failed = wanted.start, self.context.clock, math.inf
         while position < wanted.end:
-            deadline = self.room.soon(SLOW_LINK_SECONDS)
+            deadline = self.room.deadline_after(SLOW_LINK_SECONDS)
             try:
-                async with self.room.holding(self.blocks.bytes_max, deadline=deadline, line=self.version):
+                async with self.room.hold(self.blocks.bytes_max, deadline=deadline, line=self.version):
                     data = (await self._read_block_from(position, unsealer))[: wanted.end - position]
                     position, first_failed = position + len(data), math.inf
                     self.began.set()
@@ -143,13 +143,13 @@ class RemoteVersion:
     async def bring(self) -> None:
         """Asks the source region to replicate the version here, and waits until it is stored."""
         request = AskToCarry(bucket=self.version.bucket, identity=self.version.identity, slot=self.version.slot)
-        await until_taken(partial(self.links.ask, self.lender, request, deadline=self.deadline))
+        await retry_until_accepted(partial(self.links.ask, self.lender, request, deadline=self.deadline))
 
     async def _read_block_from(self, position: int, unsealer: Unsealer) -> memoryview:
         """Returns the bytes from `position` to the end of their block."""
         deadline = self.context.clock.monotonic() + REACH_SECONDS
         reply = await self.links.ask(self.lender, LendBlock(version=self.version, offset=position), deadline=deadline)
-        decode = partial(payload_codec.opened, reply.piece, unsealer, within=reply.within, salt=reply.salt)
+        decode = partial(payload_codec.decode_piece, reply.piece, unsealer, within=reply.within, salt=reply.salt)
         data = await asyncio.get_running_loop().run_in_executor(self.context.hashing, decode)
         if not 0 <= position - reply.offset < len(data):
             raise Corrupt("geo.malformed", f"region {self.lender.name} returned the wrong block")
@@ -170,8 +170,8 @@ class ReadThroughClient:
         self, federation: Federation, row: BucketRow, key: str, version: int, *, surely: bool, deadline: float
     ) -> RemoteVersion | None:
         view, own, settings = self._meta.view, federation.own, self._meta.view.replication(row.name)
-        seeding, identity = open_seeding(view, own, settings, row.name), view.shared_bucket(row.name)
-        sources, named = settings.lenders(federation, seeding=bool(seeding)), version not in {CURRENT, LATEST}
+        seeding, identity = open_seeding(view, own, settings, row.name), view.shared_bucket_id(row.name)
+        sources, named = settings.source_regions(federation, seeding=bool(seeding)), version not in {CURRENT, LATEST}
         best: tuple[Region, SharedEntry] | None = None
         states: dict[Region, KeyStateAnswer] = {}
         query = GetKeyState(bucket=row.name, identity=identity, key=key, version=version, floor=0)
@@ -179,14 +179,14 @@ class ReadThroughClient:
             states = await self._read_key_states(own, sources, replace(query, floor=floor), deadline)
             horizon = 0 if seeding or settings.is_filtered(own) else states[own].horizon
             best = _select_version(own, states, version if named else 0, horizon)
-            rank = NULL_VERSION if best is None else rank_of(best[1].slot, best[1].register.dated)
+            rank = NULL_VERSION if best is None else rank_of(best[1].slot, best[1].register.client_dot)
             if named or rank >= max(state.floor for state in states.values()):
                 break
         unsure = best is None
         if best is not None and seeding and not any(settings.holds_all(peer) for peer in states if peer != own):
             # No holder has answered. A marker may hide what is older than the seeding, or it is a stale copy.
             doubtful = row.versioning is not Versioning.OFF or bool(settings.added)
-            unsure = doubtful and stamp_ms(best[1].register.dated) < int(seeding)
+            unsure = doubtful and stamp_ms(best[1].register.client_dot) < int(seeding)
         if unsure and surely and (silent := [peer.name for peer in sources if peer not in states]):
             raise Unavailable(
                 "geo.not_here_yet",
@@ -229,7 +229,7 @@ class ReadThroughClient:
         async def fetch(slot: Slot) -> None:
             request = AskToCarry(bucket=query.bucket, identity=query.identity, slot=slot)
             with suppress(Conflict):  # a lock keeps the version here
-                await until_taken(partial(self._links.ask, deleted[slot], request, deadline=deadline))
+                await retry_until_accepted(partial(self._links.ask, deleted[slot], request, deadline=deadline))
 
         await for_each_concurrent(deleted, fetch, at_once=min(len(deleted), VERSIONS_AT_ONCE))
 
@@ -242,7 +242,7 @@ class ReadThroughClient:
 
         async def ask(region: Region) -> None:
             try:
-                require_exchange(own, region)
+                require_replicating(own, region)
                 states[region] = await self._state(region, query, min(deadline, began + FIND_SECONDS))
             except InvariantViolation:
                 raise
@@ -291,7 +291,7 @@ def _select_version(
             if known is None or _is_ahead(entry.register, known[1].register):
                 merged[entry.slot.name] = region, entry
     live = [pair for slot, pair in merged.items() if name in {0, slot} and not pair[1].register.deleted]
-    return max(live, key=lambda pair: rank_of(pair[1].slot, pair[1].register.dated), default=None)
+    return max(live, key=lambda pair: rank_of(pair[1].slot, pair[1].register.client_dot), default=None)
 
 
 def _require_undisputed(own: Region, states: dict[Region, KeyStateAnswer], settings: Replication, slot: Slot) -> None:
@@ -303,7 +303,11 @@ def _require_undisputed(own: Region, states: dict[Region, KeyStateAnswer], setti
         region: entry.changed for region, state in states.items() for entry in state.entries if entry.slot == slot
     }
     for region, state in states.items():
-        if region not in {own, *stamps} and max(stamps.values()) < state.horizon and settings.knows_all(region):
+        if (
+            region not in {own, *stamps}
+            and max(stamps.values()) < state.horizon
+            and settings.is_settled_replica(region)
+        ):
             raise Conflict(
                 "geo.maybe_deleted",
                 (

@@ -11,7 +11,7 @@ from dwd.base.ids import Stamp
 from dwd.base.regions import Region
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import GetObject
-from dwd.meta.core.shard.replication.entries import not_shared
+from dwd.meta.core.shard.replication.entries import make_not_replicated_error
 from dwd.meta.core.shard.replication.queries import GetDelivery, GetParcel
 from dwd.meta.core.shard.replication.rows import Debt, Parcel, Slot
 from dwd.meta.core.shard.rows import PlacedBlock
@@ -23,10 +23,10 @@ from dwd.regions.membership.ports import Ask, Links
 from dwd.regions.replication import payload_codec
 from dwd.regions.replication.messages import Offered, Piece
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS, ObjectReplicator
-from dwd.regions.replication.quorum import require_exchange
+from dwd.regions.replication.quorum import require_replicating
 from dwd.regions.replication.read_through_pins import ReadThroughPins
 from dwd.regions.replication.shard_config import require_holders
-from dwd.regions.replication.tree import owe
+from dwd.regions.replication.tree import queue_retries
 
 
 @frozen
@@ -75,13 +75,13 @@ class ReadThroughServer:
         links.serve(LendBlock, self._serve_block)
 
     async def _serve_version(self, asking: Region, ask: LendVersion) -> Offered:
-        meta, row = self._meta, bucket_asked_for(self._meta.view, asking, ask.bucket, ask.identity)
+        meta, row = self._meta, require_shared_bucket(self._meta.view, asking, ask.bucket, ask.identity)
         parcel, query = await self._read_version(ask, 0), GetDelivery(bucket=ask.bucket, slot=ask.slot)
         delivery = await meta.read_key(ask.bucket, ask.slot.key, query, deadline=self._new_deadline())
         if asking.number not in {*delivery.reached, *delivery.refused, *delivery.left_out}:
             queue_entry = Debt(slot=ask.slot, changed=parcel.entry.changed, due_unix_ms=0)
-            await owe(meta, ask.bucket, asking.number, [queue_entry], deadline=self._new_deadline())
-        return payload_codec.offered(self._context.keys, row, parcel, parcel.entry.changed)
+            await queue_retries(meta, ask.bucket, asking.number, [queue_entry], deadline=self._new_deadline())
+        return payload_codec.encode_offer(self._context.keys, row, parcel, parcel.entry.changed)
 
     async def _serve_block(self, asking: Region, ask: LendBlock) -> LentBlock:
         row, blocks = await self._find_permitted(asking, ask.version, max(ask.offset, 0))
@@ -100,12 +100,12 @@ class ReadThroughServer:
         After the bucket is deleted, only a region that has begun to read the version may continue.
         """
         view, federation = self._meta.view, self._meta.view.federation()
-        is_deleted = view.bucket(version.bucket) is None or view.shared_bucket(version.bucket) != version.identity
+        is_deleted = view.bucket(version.bucket) is None or view.shared_bucket_id(version.bucket) != version.identity
         if is_deleted and federation and (row := self._pins.find_bucket(version, caller.number)):
-            require_exchange(federation.own, caller)
+            require_replicating(federation.own, caller)
             if placed := await self._pins.find_block(version, offset, self._new_deadline()):
                 return row, (placed,)
-        row = bucket_asked_for(view, caller, version.bucket, version.identity)
+        row = require_shared_bucket(view, caller, version.bucket, version.identity)
         blocks = await self._find_blocks(version, offset)
         self._pins.add_reader(version, caller.number, row)
         return row, blocks
@@ -144,17 +144,17 @@ class ReadThroughServer:
         return self._context.clock.monotonic() + LOCAL_SECONDS
 
 
-def bucket_asked_for(view: ControlView, asking: Region, name: str, identity: int) -> BucketRow:
+def require_shared_bucket(view: ControlView, asking: Region, name: str, identity: int) -> BucketRow:
     """Returns the bucket if both regions store it, or if this region seeds the caller.
 
     Raises DwError otherwise, for example if the caller is a witness.
     """
     row, federation = view.bucket(name), view.federation()
-    if row is None or federation is None or not identity or view.shared_bucket(name) != identity:
-        raise not_shared(name)
-    require_exchange(federation.own, asking)
+    if row is None or federation is None or not identity or view.shared_bucket_id(name) != identity:
+        raise make_not_replicated_error(name)
+    require_replicating(federation.own, asking)
     require_holders(view, name, asking)
     settings = view.replication(name)
-    if not (federation.own.name in settings.sources and settings.seeding(asking, identity)):
+    if not (federation.own.name in settings.sources and settings.seeding_name(asking, identity)):
         require_holders(view, name, federation.own)
     return row

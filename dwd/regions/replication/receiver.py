@@ -13,7 +13,7 @@ from dwd.base.crdt.register import Register, merge, needs_content
 from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument, InvariantViolation, PermissionDenied, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.base.regions import Region
-from dwd.base.versions import is_displaced
+from dwd.base.versions import is_hidden_version
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow
@@ -22,7 +22,7 @@ from dwd.meta.core.shard.replication.commands import MergeRemote, SettleDebts, S
 from dwd.meta.core.shard.replication.queries import FindEntries, GetArrived
 from dwd.meta.core.shard.replication.rows import Debt, SharedEntry, Slot
 from dwd.objects.context import Context
-from dwd.objects.core.headers import decode_more
+from dwd.objects.core.headers import decode_if_extended
 from dwd.objects.upload import Target, may_have_happened
 from dwd.regions.membership.ports import Links
 from dwd.regions.replication import partial, payload_codec, replacements
@@ -37,9 +37,9 @@ from dwd.regions.replication.messages import (
     OfferAnswer,
     Offered,
     OfferPiece,
-    failed,
+    error_to_ack,
 )
-from dwd.regions.replication.shard_config import drop_job
+from dwd.regions.replication.shard_config import find_drop_job
 from dwd.regions.replication.staging_order import StagingOrder
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.observability.metrics import Audience, counter
@@ -73,10 +73,10 @@ class Receiver:
 
     def serve(self, links: Links) -> None:
         """Registers the handlers for requests from other regions."""
-        links.serve(Offer, self.offer)
-        links.serve(OfferPiece, self.piece)
+        links.serve(Offer, self.receive_offer)
+        links.serve(OfferPiece, self.receive_piece)
 
-    async def offer(self, sender: Region, offer: Offer) -> OfferAnswer:
+    async def receive_offer(self, sender: Region, offer: Offer) -> OfferAnswer:
         """Merges the offered versions, and returns an acknowledgment for each.
 
         Raises InvalidArgument, or Unavailable if the bucket is missing or its shards do not answer.
@@ -89,7 +89,7 @@ class Receiver:
             await self._require_absent(offer, deadline)
             return _answer_without_bucket(offer)
         local = await find_entries(self._meta, row.name, (item.slot for item in offer.versions), deadline=deadline)
-        rejections = await self._horizon_check.objections(
+        rejections = await self._horizon_check.find_rejections(
             sender, offer, (item for item in offer.versions if item.slot not in local)
         )
         answers = [WANTED] * len(offer.versions)
@@ -105,12 +105,12 @@ class Receiver:
             except InvariantViolation:
                 raise
             except DwError as error:
-                answers[index] = failed(error)
+                answers[index] = error_to_ack(error)
 
         await for_each_concurrent(range(len(answers)), receive, at_once=min(len(answers), MERGES_AT_ONCE))
         return OfferAnswer(acknowledgements=tuple(answers))
 
-    async def piece(self, sender: Region, offer: OfferPiece) -> Acknowledgement:
+    async def receive_piece(self, sender: Region, offer: OfferPiece) -> Acknowledgement:
         """Stores and stages one block of a large version. Raises Unavailable if the bucket is missing."""
         row = self._find_bucket(sender, offer.bucket, offer.identity)
         if row is None:
@@ -137,7 +137,7 @@ class Receiver:
         except InvariantViolation:
             raise
         except DwError as error:
-            return failed(error)
+            return error_to_ack(error)
         self._order.wake_next(offer)
         return TAKEN
 
@@ -165,25 +165,25 @@ class Receiver:
         A bucket that has yet to arrive needs its tombstones, as another node may merge the versions that they delete.
         """
         view = self._meta.view
-        is_known = view.has_heard_of_bucket(offer.bucket, offer.identity)
+        is_known = view.has_bucket_state(offer.bucket, offer.identity)
         row = (await self._meta.read(GetBucket(name=offer.bucket), deadline=deadline)).bucket
-        if not is_known or row != view.bucket(offer.bucket) or view.shared_bucket(offer.bucket) == offer.identity:
+        if not is_known or row != view.bucket(offer.bucket) or view.shared_bucket_id(offer.bucket) == offer.identity:
             raise unknown_bucket(offer.bucket)
 
     def _find_bucket(self, sender: Region, name: str, identity: int) -> BucketRow | None:
         if sender.witness:
             raise PermissionDenied("federation.witness", "a witness cannot read or change objects")
         view = self._meta.view
-        if (job := drop_job(view, name)) is not None and job.step:  # what it acknowledges might be dropped
+        if (job := find_drop_job(view, name)) is not None and job.step:  # what it acknowledges might be dropped
             raise Unavailable("geo.dropping", f"the region is dropping its earlier copies of bucket {name}")
-        return view.bucket(name) if identity and view.shared_bucket(name) == identity else None
+        return view.bucket(name) if identity and view.shared_bucket_id(name) == identity else None
 
     async def _receive_change(
         self, sender: Region, row: BucketRow, one: Offered, here: Register | None, deadline: float
     ) -> Acknowledgement:
-        await partial.owe_what_followed(self._meta, row.name, sender, one, deadline=deadline)
+        await partial.queue_later_versions(self._meta, row.name, sender, one, deadline=deadline)
         if merge(here, one.register) == here or (
-            one.left_out and not await partial.follows_what_is_held(self._meta, row.name, one, here, deadline=deadline)
+            one.left_out and not await partial.has_same_or_earlier(self._meta, row.name, one, here, deadline=deadline)
         ):
             return TAKEN
         if await replacements.is_missing(self._meta, row.name, one, sender.number, deadline=deadline):
@@ -192,10 +192,10 @@ class Receiver:
         if needs_content(here, one.register):
             if one.content is None:
                 return WANTED
-            content = payload_codec.own_content(self._context.keys, row, key, one.content)
-            storage_class = decode_more(content.headers).storage_class
+            content = payload_codec.import_content(self._context.keys, row, key, one.content)
+            storage_class = decode_if_extended(content.headers).storage_class
             if one.inline is not None:
-                inline = payload_codec.own_inline(self._context.keys, row, key, one.inline)
+                inline = payload_codec.import_inline(self._context.keys, row, key, one.inline)
             elif one.block is not None:
                 target = Target(row, key, storage_class)
                 block = await payload_codec.store_piece(self._context, target, one.block, deadline=deadline)
@@ -219,7 +219,7 @@ class Receiver:
             inline=inline,
             block=block,
             storage_class=storage_class,
-            room=await self._context.quotas.room_for(row, key, replica=True, deadline=deadline),
+            room=await self._context.quotas.compute_shard_limit(row, key, replica=True, deadline=deadline),
         )
         receipt = await self._propose(command, deadline)
         _MERGED.add(region=sender.name)
@@ -237,7 +237,7 @@ class Receiver:
         if (
             local is not None
             and local.register.deleted
-            and is_displaced(version.slot.name)
+            and is_hidden_version(version.slot.name)
             and not version.register.deleted
         ):
             command = SettleDebts(
@@ -276,9 +276,9 @@ async def find_entries(
 
 def _answer_without_bucket(offer: Offer) -> OfferAnswer:
     """Acknowledges deletions and defers everything else. The sender may need that before it can delete the bucket."""
-    if any(not item.register.deleted and not is_displaced(item.slot.name) for item in offer.versions):
+    if any(not item.register.deleted and not is_hidden_version(item.slot.name) for item in offer.versions):
         raise unknown_bucket(offer.bucket)
-    retry = failed(unknown_bucket(offer.bucket))
+    retry = error_to_ack(unknown_bucket(offer.bucket))
     return OfferAnswer(acknowledgements=tuple(TAKEN if item.register.deleted else retry for item in offer.versions))
 
 

@@ -51,7 +51,7 @@ class RemoteUsage:
         self._meta, self._links, self._clock = meta, links, clock
         links.serve(AskCensus, self._answer)
 
-    async def abroad(self, buckets: Sequence[str], deadline: float) -> dict[str, Usage | None]:
+    async def read_remote_usage(self, buckets: Sequence[str], deadline: float) -> dict[str, Usage | None]:
         """Returns the usage to add to the local count, for each bucket that is not fully stored here.
 
         The value is None if no region that stores the bucket answers. Raises whatever `MetaClient` raises.
@@ -65,7 +65,7 @@ class RemoteUsage:
             with suppress(DwError):
                 for first in range(0, len(wanted[region]), BUCKETS_MAX):
                     names = tuple(wanted[region][first : first + BUCKETS_MAX])
-                    request = AskCensus(buckets=names, identities=tuple(map(self._meta.view.shared_bucket, names)))
+                    request = AskCensus(buckets=names, identities=tuple(map(self._meta.view.shared_bucket_id, names)))
                     for report in (await self._links.ask(region, request, deadline=call_deadline)).buckets:
                         by_bucket.get(report.bucket, []).append(report)
 
@@ -78,7 +78,7 @@ class RemoteUsage:
     async def lie_in(self, region: Region, bucket: str, *, deadline: float) -> bool:
         """Returns whether the region stores any objects or bytes of the bucket."""
         federation, soon = self._meta.view.federation(), min(deadline, self._clock.monotonic() + COUNT_SECONDS)
-        ask = AskCensus(buckets=(bucket,), identities=(self._meta.view.shared_bucket(bucket),))
+        ask = AskCensus(buckets=(bucket,), identities=(self._meta.view.shared_bucket_id(bucket),))
         is_local = federation is not None and federation.own.number == region.number
         answer = await (self._answer(region, ask) if is_local else self._links.ask(region, ask, deadline=soon))
         return any(report.objects or report.bytes for report in answer.buckets)
@@ -94,7 +94,7 @@ class RemoteUsage:
             if federation is not None and (settings := readable_replication(view, name)) is not None:
                 seeding = bool(open_seeding(view, federation.own, settings, name))
                 if seeding or not settings.holds_all(federation.own):
-                    for region in settings.lenders(federation, seeding=seeding):
+                    for region in settings.source_regions(federation, seeding=seeding):
                         wanted.setdefault(region, []).append(name)
             await asyncio.sleep(0)
         return wanted
@@ -107,7 +107,7 @@ class RemoteUsage:
                 "geo.malformed", f"a request can contain at most {BUCKETS_MAX} buckets, each with its identity"
             )
         named = zip(ask.buckets, ask.identities, strict=True)
-        names = {name for name, identity in named if identity and self._meta.view.shared_bucket(name) == identity}
+        names = {name for name, identity in named if identity and self._meta.view.shared_bucket_id(name) == identity}
         return CensusAnswer(buckets=tuple((await self._count(names, self._clock.monotonic() + LOCAL_SECONDS)).values()))
 
     async def _count(self, buckets: Collection[str], deadline: float) -> dict[str, Usage]:

@@ -16,15 +16,15 @@ from dataclasses import replace
 
 from dwd.base.crdt.clock import covers, region_of
 from dwd.base.crdt.register import Register
-from dwd.base.crdt.resolutions import has_seen, restores
+from dwd.base.crdt.resolutions import has_seen, holds_restored_version
 from dwd.base.errors import Conflict, DwError, Unavailable
 from dwd.base.ids import RegionId, Stamp
 from dwd.base.regions import RegionState
-from dwd.base.versions import NULL_VERSION, displaced_name
+from dwd.base.versions import NULL_VERSION, conflict_version_id
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.replication.queries import Delivery, FindEntries, GetDelivery, SurveyKey
 from dwd.meta.core.shard.replication.rows import SharedEntry, Slot
-from dwd.regions.replication.messages import TAKEN, WANTED, Acknowledgement, Offered, failed
+from dwd.regions.replication.messages import TAKEN, WANTED, Acknowledgement, Offered, error_to_ack
 
 
 async def is_missing(meta: MetaClient, bucket: str, one: Offered, sender: RegionId, *, deadline: float) -> bool:
@@ -46,7 +46,7 @@ async def is_missing(meta: MetaClient, bucket: str, one: Offered, sender: Region
     return True
 
 
-async def withhold(
+async def prepare_tombstone(
     meta: MetaClient, bucket: str, one: Offered, region: RegionId, *, forced: bool, deadline: float
 ) -> tuple[Offered, Acknowledgement]:
     """Decides how to send a tombstone whose replacement the region lacks.
@@ -71,13 +71,15 @@ async def withhold(
         one = replace(one, replacement_overwritten=is_overwrite)
         if is_delivered and not settings.holds(federation.own):
             return one, TAKEN  # no winner comes to a former holder, so the record stays open there
-        return one, failed(_missing_error(Conflict if region in delivery.refused else Unavailable))
+        return one, error_to_ack(_missing_error(Conflict if region in delivery.refused else Unavailable))
     if entries or knows_all:
         return replace(one, without_replacement=True), WANTED
     # A partial region cannot tell a replacement that is gone from one that it never got, so it leaves the tombstone to
     # the decider. If that is lost the two regions go on differing, and a dead letter tells the operator.
     is_lost = all(peer.state is RegionState.FENCED for peer in federation.peers() if peer.number == decider)
-    return one, failed(_missing_error(Conflict)) if is_lost and settings.holds(federation.own) and not forced else TAKEN
+    return one, error_to_ack(_missing_error(Conflict)) if is_lost and settings.holds(
+        federation.own
+    ) and not forced else TAKEN
 
 
 async def _find_unsent_overwrites(
@@ -89,7 +91,9 @@ async def _find_unsent_overwrites(
     key, dot = tombstone.slot.key + replacement.suffix, replacement.dot
     page = await meta.read_key(bucket, key, SurveyKey(bucket=bucket, region=region, key=key), deadline=deadline)
     unsent = (seen.slot for seen in page.sightings if seen.delivery is not Delivery.ACKNOWLEDGED)
-    slots = tuple(slot for slot in unsent if slot.name > displaced_name(dot))  # only later ones, so no wait is circular
+    slots = tuple(
+        slot for slot in unsent if slot.name > conflict_version_id(dot)
+    )  # only later ones, so no wait is circular
     answer = await meta.read_key(bucket, key, FindEntries(bucket=bucket, slots=slots), deadline=deadline)
     return [entry for entry in answer.entries if _includes(entry.register, dot)]
 
@@ -99,7 +103,7 @@ async def _find_replacement(meta: MetaClient, bucket: str, tombstone: Offered, d
     if (replacement := tombstone.register.replacement) is None:
         return []
     key, dot = tombstone.slot.key + replacement.suffix, replacement.dot
-    slots = tuple(Slot(key=key, name=name) for name in (NULL_VERSION, dot, displaced_name(dot)))
+    slots = tuple(Slot(key=key, name=name) for name in (NULL_VERSION, dot, conflict_version_id(dot)))
     answer = await meta.read_key(bucket, key, FindEntries(bucket=bucket, slots=slots), deadline=deadline)
     return [entry for entry in answer.entries if _includes(entry.register, dot)]
 
@@ -109,7 +113,9 @@ def _includes(register: Register, dot: Stamp) -> bool:
 
     A resolution that restores another version only sets the write aside, so the write's own record must arrive.
     """
-    return register.dot == dot or (has_seen(register, dot) if restores(register) else covers(register.vector, dot))
+    return register.dot == dot or (
+        has_seen(register, dot) if holds_restored_version(register) else covers(register.vector, dot)
+    )
 
 
 def _missing_error(kind: type[DwError]) -> DwError:

@@ -16,13 +16,13 @@ from dwd.base.ids import CONTROL_GROUP, RegionId
 from dwd.base.regions import Region
 from dwd.base.replication import SEEDED
 from dwd.meta.client import MetaClient
-from dwd.meta.core.shard.replication.entries import not_shared
+from dwd.meta.core.shard.replication.entries import make_not_replicated_error
 from dwd.objects.read_through import open_seeding
 from dwd.regions.membership.ports import Ask, Links
 from dwd.regions.replication import shard_config
 from dwd.regions.replication.lag import backlogs
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
-from dwd.regions.replication.read_through_server import bucket_asked_for
+from dwd.regions.replication.read_through_server import require_shared_bucket
 from dwd.runtime.worker import Progress
 
 LOOK_SECONDS = 2.0
@@ -66,7 +66,7 @@ class SeedWatch:
         self._control, self._quiet_at = 0, -1
         links.serve(AskSeeded, self._answer)
 
-    def control_changed(self) -> None:
+    def invalidate(self) -> None:
         """Makes the next run recheck all buckets."""
         self._control += 1
 
@@ -79,9 +79,11 @@ class SeedWatch:
         for row in (row for page in view.bucket_pages() for row in page):
             settings = shard_config.readable_replication(view, row.name)
             if settings is not None and (seeding := open_seeding(view, federation.own, settings, row.name)):
-                ask = AskSeeded(bucket=row.name, identity=view.shared_bucket(row.name), seeding=seeding, mark=0)
+                ask = AskSeeded(bucket=row.name, identity=view.shared_bucket_id(row.name), seeding=seeding, mark=0)
                 marks[ask] = self._marks.get(ask, {})
-                if await self._has_ended(ask, settings.lenders(federation, seeding=True), marks[ask], unreachable):
+                if await self._has_ended(
+                    ask, settings.source_regions(federation, seeding=True), marks[ask], unreachable
+                ):
                     await self._meta.set_bucket_document(
                         row.name, SEEDED, seeding.encode(), fenced=False, deadline=self._new_deadline()
                     )
@@ -109,15 +111,15 @@ class SeedWatch:
 
     async def _answer(self, asking: Region, ask: AskSeeded) -> SeededAnswer:
         meta, view, deadline = self._meta, self._meta.view, self._new_deadline()
-        row, federation = bucket_asked_for(view, asking, ask.bucket, ask.identity), view.federation()
+        row, federation = require_shared_bucket(view, asking, ask.bucket, ask.identity), view.federation()
         settings = view.replication(row.name)
-        if federation is None or settings.seeding(asking, ask.identity) != ask.seeding:
-            raise not_shared(row.name)
+        if federation is None or settings.seeding_name(asking, ask.identity) != ask.seeding:
+            raise make_not_replicated_error(row.name)
         seeded, head = not open_seeding(view, federation.own, settings, row.name), row.created
         for group in meta.holders(row.name):
             share = (await shard_config.shares_of(meta, group, bucket=row.name, deadline=deadline)).get(row.name)
             if share is None or share.adopting or share.identity != ask.identity:
-                raise not_shared(row.name)
+                raise make_not_replicated_error(row.name)
             head = max(head, share.head)
         pending = await backlogs(meta, bucket=row.name, without_parked=True, deadline=deadline)
         mark = ask.mark or head

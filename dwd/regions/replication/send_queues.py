@@ -23,7 +23,7 @@ from dwd.meta.core.shard.queries import PAGE_BYTES_MAX
 from dwd.meta.core.shard.replication.commands import STEP_ROWS, AdvanceFeed, SettleDebts
 from dwd.meta.core.shard.replication.queries import DueDebts, FeedAnswer, FeedPage
 from dwd.meta.core.shard.replication.rows import HERE, Debt, Parcel, SharedEntry, Slot
-from dwd.regions.replication.horizon_check import OUTLIVED_BUCKET, has_outlived_bucket, vouch_for
+from dwd.regions.replication.horizon_check import OUTLIVED_BUCKET, force_filtered_entries, has_outlived_bucket
 from dwd.regions.replication.messages import OFFERED_MAX, REASON_CHARACTERS_MAX, WANTED, Acknowledgement, Reception
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS, ObjectReplicator
 from dwd.runtime.concurrency import first_error, for_each_concurrent
@@ -65,7 +65,10 @@ async def send_feed(replicator: ObjectReplicator, group: GroupId, cursor: Stamp)
                 previous = recorded[-1] if recorded else None
                 recorded.append(asyncio.Event())
                 _ = tasks.create_task(_send_page(replicator, group, cursor, page, previous=previous, own=recorded[-1]))
-                if len(page.parcels) < STEP_ROWS and sum(parcel.weight for parcel in page.parcels) <= PAGE_BYTES_MAX:
+                if (
+                    len(page.parcels) < STEP_ROWS
+                    and sum(parcel.size_bytes for parcel in page.parcels) <= PAGE_BYTES_MAX
+                ):
                     break
                 cursor = page.until
                 if len(recorded) >= PAGES_AT_ONCE:
@@ -106,7 +109,7 @@ async def _offer_page(replicator: ObjectReplicator, cursor: Stamp, page: FeedAns
                 _schedule_retry(Debt(slot=parcel.entry.slot, changed=parcel.entry.changed), answer, earliest)
             )
     if cursor < page.sifted:
-        retries = await vouch_for(replicator, retries, page.sifted)
+        retries = await force_filtered_entries(replicator, retries, page.sifted)
     return AdvanceFeed(bucket=bucket, region=region, after=cursor, until=page.until, owed=tuple(retries))
 
 
@@ -166,7 +169,7 @@ async def _send_batch(
             answers[item] = OUTLIVED_BUCKET
 
     async def send(item: Debt) -> None:
-        answers[item] = await replicator.carry(item.slot, forced=item.forced)
+        answers[item] = await replicator.send_version(item.slot, forced=item.forced)
 
     wanted = [item for item, answer in answers.items() if answer.reception is Reception.WANTED]
     await for_each_concurrent(wanted, send, at_once=min(len(wanted), SMALL_AT_ONCE))

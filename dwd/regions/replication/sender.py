@@ -25,7 +25,7 @@ from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.replication.commands import ShareBucket
-from dwd.meta.core.shard.replication.entries import not_shared
+from dwd.meta.core.shard.replication.entries import make_not_replicated_error
 from dwd.meta.core.shard.replication.rows import Feed, Share
 from dwd.objects.context import Context
 from dwd.regions.membership.ports import Links
@@ -126,7 +126,7 @@ class Sender:
         """The shards' log positions at the last idle run, and the time of the next unconditional check."""
         self._fence = ("", 0.0)
 
-    def control_changed(self) -> None:
+    def invalidate(self) -> None:
         """Makes the worker reload the buckets and regions."""
         self._wanted_stale = True
         self._wake()
@@ -135,7 +135,7 @@ class Sender:
         """Returns a replicator that shares this node's memory budget for the region."""
         if region.number not in self._budgets:
             self._budgets[region.number] = ByteBudget(self._clock, ROOM_BYTES, name=f"bytes for region {region.name}")
-        room, identity = self._budgets[region.number], self._meta.view.shared_bucket(row.name)
+        room, identity = self._budgets[region.number], self._meta.view.shared_bucket_id(row.name)
         return ObjectReplicator(
             context=self._context,
             links=self._links,
@@ -157,16 +157,16 @@ class Sender:
         """
         view = self._meta.view
         row, federation = view.bucket(order.bucket), view.federation()
-        if row is None or federation is None or view.shared_bucket(order.bucket) != order.identity:
-            raise not_shared(order.bucket)
-        if (lease := self._delegated.take_now(order.placed.content.length)) is None:
+        if row is None or federation is None or view.shared_bucket_id(order.bucket) != order.identity:
+            raise make_not_replicated_error(order.bucket)
+        if (lease := self._delegated.try_take(order.placed.content.length)) is None:
             raise Busy("budget.queue_full", "this node is already sending as many blocks for others as it may")
         try:
-            return await self.replicator(federation.charter.numbered(order.region), row).send_for_leader(order)
+            return await self.replicator(federation.charter.region_by_number(order.region), row).send_for_leader(order)
         finally:
-            lease.give()
+            lease.release()
 
-    def troubles(self) -> dict[Route, DwError]:
+    def route_errors(self) -> dict[Route, DwError]:
         """Returns the routes whose last turn failed."""
         return {route: turns.error for route, turns in self._turns.items() if turns.error is not None}
 
@@ -215,7 +215,9 @@ class Sender:
                 for row in page:
                     try:
                         for group in self._meta.holders(row.name):
-                            wanted.setdefault(group, {})[row.name] = shard_config.wanted_share(view, federation, row)
+                            wanted.setdefault(group, {})[row.name] = shard_config.desired_replication(
+                                view, federation, row
+                            )
                     except VersionRefused as error:
                         _log.warning(
                             "bucket keeps its previous replication settings", bucket=row.name, error=str(error)
@@ -247,7 +249,7 @@ class Sender:
         if federation is None or view.bucket(bucket) != row:
             self._wanted_stale = True
             return False
-        wanted = None if row is None else shard_config.wanted_share(view, federation, row)
+        wanted = None if row is None else shard_config.desired_replication(view, federation, row)
         command = shard_config.next_step(share, wanted, self._clock.unix_ms())
         if command is not None:
             await self._meta.shard(group, command, deadline=self._new_deadline())

@@ -42,7 +42,7 @@ def readable_replication(view: ControlView, bucket: str) -> Replication | None:
         return None
 
 
-def held_only_by(view: ControlView, region: Region, *, but_not: Sequence[Region]) -> list[str]:
+def buckets_only_in(view: ControlView, region: Region, *, but_not: Sequence[Region]) -> list[str]:
     """Returns the region's buckets that no region in `but_not` is known to store in full."""
     settings = ((row.name, readable_replication(view, row.name)) for row in view.buckets())
     return [
@@ -58,15 +58,15 @@ def require_holders(view: ControlView, bucket: str, *regions: Region) -> None:
         raise Unavailable("geo.settings_behind", f"the regions do not yet agree on which of them store bucket {bucket}")
 
 
-def drop_job(view: ControlView, bucket: str) -> JobRow | None:
+def find_drop_job(view: ControlView, bucket: str) -> JobRow | None:
     """Returns the job that drops this region's copies of the bucket, while there is one."""
     jobs = (job for job in view.live_jobs() if job.kind == DROP_COPIES)
     return next((job for job in jobs if any(argument.value == bucket for argument in job.arguments)), None)
 
 
-def wanted_share(view: ControlView, federation: Federation, row: BucketRow) -> ShareBucket:
+def desired_replication(view: ControlView, federation: Federation, row: BucketRow) -> ShareBucket:
     """Returns the bucket's desired replication, from the control group. A bucket without an identity has no peers."""
-    identity, settings = view.shared_bucket(row.name), view.replication(row.name)
+    identity, settings = view.shared_bucket_id(row.name), view.replication(row.name)
     peers = settings.peers(federation) if identity else ()
     others_seed = federation.own.name not in settings.sources or any(
         settings.holds_all(region) and settings.is_established(region) for region in peers

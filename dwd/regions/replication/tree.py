@@ -15,7 +15,7 @@ from dwd.base.ids import GroupId, RegionId
 from dwd.base.regions import Region
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.replication import anti_entropy
-from dwd.meta.core.shard.replication.anti_entropy import place_of, sum_nodes
+from dwd.meta.core.shard.replication.anti_entropy import leaf_sort_key, sum_nodes
 from dwd.meta.core.shard.replication.commands import STEP_ROWS, SettleDebts
 from dwd.meta.core.shard.replication.queries import (
     Sighting,
@@ -95,7 +95,7 @@ class Trees:
         """Registers the handlers for requests from other regions."""
         links.serve(CompareRoot, self._root)
         links.serve(TellLeaves, self._report_leaves)
-        links.serve(TellSightings, self.sightings)
+        links.serve(TellSightings, self.list_entries)
         links.serve(SendAgain, self.send_again)
 
     async def nodes(self, bucket: str, identity: int, branches: tuple[int, ...] = ()) -> tuple[TreeNode, ...]:
@@ -108,7 +108,7 @@ class Trees:
             total = sum_nodes((node.number, node.digest, node.versions) for node in (*total, *answer.nodes))
         return total
 
-    async def sightings(self, other: Region, ask: TellSightings) -> SightingsAnswer:
+    async def list_entries(self, other: Region, ask: TellSightings) -> SightingsAnswer:
         """Returns the next page of entries in the requested leaves, merged from all shards."""
         self._check(ask.bucket, ask.identity, fits=len(ask.leaves) <= LEAVES)
         require_holders(self._meta.view, ask.bucket, other)
@@ -116,7 +116,7 @@ class Trees:
         page, deadline = SightingsAnswer(sightings=(), more=False), self._new_deadline()
         for group in self._meta.holders(ask.bucket):
             answer = await self._meta.read_group(group, query, deadline=deadline)
-            merged = sorted((*page.sightings, *answer.sightings), key=lambda entry: place_of(entry.slot))
+            merged = sorted((*page.sightings, *answer.sightings), key=lambda entry: leaf_sort_key(entry.slot))
             more = page.more or answer.more or len(merged) > anti_entropy.PAGE_ROWS
             page = SightingsAnswer(sightings=tuple(merged[: anti_entropy.PAGE_ROWS]), more=more)
         return page
@@ -126,7 +126,7 @@ class Trees:
     ) -> AsyncIterator[tuple[Sighting, ...]]:
         """Yields a bucket's entries in leaf order, each with the status of its delivery to `other`."""
         ask, more = TellSightings(bucket=bucket, identity=identity, leaves=tuple(range(LEAVES)), after=after), True
-        while more and (page := await self.sightings(other, ask)).sightings:
+        while more and (page := await self.list_entries(other, ask)).sightings:
             yield page.sightings
             ask, more = replace(ask, after=page.sightings[-1].slot), page.more
 
@@ -135,12 +135,12 @@ class Trees:
         self._check(ask.bucket, ask.identity, fits=len(ask.slots) <= STEP_ROWS)
         require_holders(self._meta.view, ask.bucket, other)
         entries = await find_entries(self._meta, ask.bucket, ask.slots, deadline=self._new_deadline())
-        now, revived = self._clock.unix_ms(), self._meta.view.bucket_revived(ask.bucket, ask.identity)
+        now, revived = self._clock.unix_ms(), self._meta.view.bucket_undeleted_at(ask.bucket, ask.identity)
         retries = []
         for slot, entry in entries.items():
             reason = OUTLIVED_BUCKET.reason if entry.changed < revived and not entry.register.deleted else ""
             retries.append(Debt(slot=slot, changed=entry.changed, due_unix_ms=now, reason=reason))
-        await owe(self._meta, ask.bucket, other.number, retries, deadline=self._new_deadline())
+        await queue_retries(self._meta, ask.bucket, other.number, retries, deadline=self._new_deadline())
         return TAKEN
 
     async def _root(self, other: Region, ask: CompareRoot) -> RootAnswer:
@@ -156,7 +156,7 @@ class Trees:
     def _check(self, bucket: str, identity: int, *, fits: bool) -> None:
         if not fits:
             raise InvalidArgument("geo.malformed", "the comparison request is too large")
-        if not identity or self._meta.view.shared_bucket(bucket) != identity:
+        if not identity or self._meta.view.shared_bucket_id(bucket) != identity:
             raise unknown_bucket(bucket)
 
     def _new_deadline(self) -> float:
@@ -168,7 +168,9 @@ def root_of(branches: Sequence[TreeNode]) -> TreeNode:
     return sum_nodes([(0, b"", 0), *((0, node.digest, node.versions) for node in branches)])[0]
 
 
-async def owe(meta: MetaClient, bucket: str, region: RegionId, debts: Iterable[Debt], *, deadline: float) -> None:
+async def queue_retries(
+    meta: MetaClient, bucket: str, region: RegionId, debts: Iterable[Debt], *, deadline: float
+) -> None:
     """Writes up to STEP_ROWS retry-queue entries into the shards that hold their keys."""
     by_group: defaultdict[GroupId, list[Debt]] = defaultdict(list)
     for entry in debts:

@@ -13,7 +13,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
 from dwd.base.regions import Federation, Region
-from dwd.base.upload_ids import keeps_uploads, other_home
+from dwd.base.upload_ids import can_continue_uploads, find_upload_region
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.queries import ListUploads, UploadsAnswer
 from dwd.regions.membership.ports import Ask, Links
@@ -57,7 +57,7 @@ class UploadLister:
             except DwError:
                 missing.append(region.name)
 
-        homes = [peer for peer in federation.peers() if settings.holds(peer) and keeps_uploads(peer, federation)]
+        homes = [peer for peer in federation.peers() if settings.holds(peer) and can_continue_uploads(peer, federation)]
         await for_each_concurrent(homes, ask, at_once=len(homes))
         return _merge_pages(pages, query.limit), tuple(sorted(missing))
 
@@ -65,10 +65,10 @@ class UploadLister:
         self, federation: Federation, home: Region, query: ListUploads, deadline: float
     ) -> UploadsAnswer:
         """Fetches a page of a region's uploads. Skips IDs without a region, as their requests cannot be forwarded."""
-        identity = self._meta.view.shared_bucket(query.bucket)
+        identity = self._meta.view.shared_bucket_id(query.bucket)
         while True:
             page = await self._links.ask(home, AskUploads(identity=identity, query=query), deadline=deadline)
-            uploads = tuple(row for row in page.uploads if other_home(row.upload, federation) == home)
+            uploads = tuple(row for row in page.uploads if find_upload_region(row.upload, federation) == home)
             if uploads or page.prefixes or not (page.truncated and page.uploads):
                 return replace(page, uploads=uploads)
             query = replace(query, after_key=page.uploads[-1].key, after_upload=page.uploads[-1].upload)
@@ -76,7 +76,7 @@ class UploadLister:
     async def _answer(self, asker: Region, ask: AskUploads) -> UploadsAnswer:
         view, bucket = self._meta.view, ask.query.bucket
         require_holders(view, bucket, asker)
-        if not ask.identity or view.shared_bucket(bucket) != ask.identity:
+        if not ask.identity or view.shared_bucket_id(bucket) != ask.identity:
             raise unknown_bucket(bucket)
         page = await self._meta.list_uploads(ask.query, deadline=self._clock.monotonic() + LOCAL_SECONDS)
         return replace(page, uploads=tuple(replace(row, sealing=b"") for row in page.uploads))

@@ -17,7 +17,7 @@ from dwd.meta.core.shard.replication.rows import Slot
 from dwd.meta.core.shard.strong.commands import EnactDecree
 from dwd.regions.membership.ports import Links
 from dwd.regions.replication.messages import Acknowledgement
-from dwd.regions.replication.quorum import AskToCarry, require_exchange, until_taken
+from dwd.regions.replication.quorum import AskToCarry, require_replicating, retry_until_accepted
 from dwd.regions.replication.sender import Sender
 from dwd.regions.strong.core import bucket_config
 from dwd.regions.strong.messages import AskMemory
@@ -37,16 +37,23 @@ class PayloadTransfer:
     def __init__(self, *, meta: MetaClient, quorums: QuorumClient, links: Links, sender: Sender) -> None:
         self._meta, self._quorums, self._links, self._sender = meta, quorums, links, sender
 
-    async def secure(self, pact: Pact, row: BucketRow, key: str, draft: Stamp, *, deadline: float) -> None:
+    async def replicate_draft(self, pact: Pact, row: BucketRow, key: str, draft: Stamp, *, deadline: float) -> None:
         """Replicates a pending write until it has enough copies or is decided. Raises Unavailable geo.no_quorum."""
         quorums, slot = self._quorums, Slot(key=key, name=draft_name(draft))
 
         async def send(region: Region) -> None:
-            await self._transfer_while_alive(pact, region, partial(self._sender.replicator(region, row).carry, slot))
+            await self._transfer_while_alive(
+                pact, region, partial(self._sender.replicator(region, row).send_version, slot)
+            )
 
         federation = quorums.federation()
-        needed, others = bucket_config.copies(federation.charter, pact, federation.own) - 1, quorums.other_holders(pact)
-        done, why = await quorums.first(needed, others, send, head_start_seconds=HEAD_START_SECONDS, deadline=deadline)
+        needed, others = (
+            bucket_config.required_copies(federation.charter, pact, federation.own) - 1,
+            quorums.other_holders(pact),
+        )
+        done, why = await quorums.run_until_quorum(
+            needed, others, send, head_start_seconds=HEAD_START_SECONDS, deadline=deadline
+        )
         if len(done) < needed:
             raise Unavailable(
                 "geo.no_quorum",
@@ -57,7 +64,7 @@ class PayloadTransfer:
                 ),
             )
 
-    async def show(self, pact: Pact, chosen: EnactDecree, *, deadline: float) -> None:
+    async def apply_chosen(self, pact: Pact, chosen: EnactDecree, *, deadline: float) -> None:
         """Applies a chosen value locally, fetching its data if needed, so that clients see it or a later one.
 
         Raises Unavailable geo.bytes_away. Its field `lost` means that none of the remaining regions has the data.
@@ -81,7 +88,9 @@ class PayloadTransfer:
         if await try_apply():
             return
         others = quorums.other_holders(pact)
-        done, why = await quorums.first(1, others, fetch, head_start_seconds=HEAD_START_SECONDS, deadline=deadline)
+        done, why = await quorums.run_until_quorum(
+            1, others, fetch, head_start_seconds=HEAD_START_SECONDS, deadline=deadline
+        )
         if not done and not await try_apply():
             raise Unavailable(
                 "geo.bytes_away",
@@ -100,11 +109,11 @@ class PayloadTransfer:
                 await asyncio.sleep(WATCH_SECONDS)
                 await self._quorums.ask(AskMemory(bucket=pact.bucket, era=pact.era), region)
 
-        require_exchange(self._quorums.federation().own, region)
+        require_replicating(self._quorums.federation().own, region)
         try:
             async with asyncio.TaskGroup() as group:
                 watching = group.create_task(watch())
-                await until_taken(turn, DEFERRED_PAUSES)
+                await retry_until_accepted(turn, DEFERRED_PAUSES)
                 watching.cancel()
         except BaseExceptionGroup as failures:
             raise first_error(failures) from failures

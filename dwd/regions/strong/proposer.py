@@ -48,19 +48,19 @@ class Proposer:
         self._key_locks: WeakValueDictionary[tuple[int, str], asyncio.Lock] = WeakValueDictionary()
         self._announcements: set[asyncio.Task[object]] = set()
 
-    async def footing(self, pact: Pact, key: str, draft: Stamp = NO_DOT, *, deadline: float) -> Footing:
+    async def read_local_state(self, pact: Pact, key: str, draft: Stamp = NO_DOT, *, deadline: float) -> Footing:
         """Reads the local state of the key and of the pending write `draft`."""
-        await self._quorums.require_founded(pact)
+        await self._quorums.require_initial_data(pact)
         query = GetFooting(bucket=pact.bucket, key=key, era=pact.era, draft=draft)
         return await self._meta.read_key(pact.bucket, key, query, deadline=deadline)
 
-    async def current(self, pact: Pact, key: str, *, ballot_min: int = 0, deadline: float) -> EnactDecree | None:
+    async def read_chosen(self, pact: Pact, key: str, *, ballot_min: int = 0, deadline: float) -> EnactDecree | None:
         """Returns the key's chosen value, or None if the key is unchanged since the bucket became strong.
 
         A write in progress is completed under its own ballot, so that readers rarely force writers to restart.
         """
         request = AskVote(query=GetVote(bucket=pact.bucket, key=key, era=pact.era))
-        votes = await self._quorums.majority(pact, request, deadline=deadline)
+        votes = await self._quorums.ask_majority(pact, request, deadline=deadline)
         top = decrees.newest(votes)
         if top.accepted >= ballot_min:
             if not top.accepted:
@@ -90,25 +90,25 @@ class Proposer:
                 chosen = await self._run_rounds(pact, key, motion, above, moved, deadline)
                 self._announce(pact, chosen)
                 return chosen
-        raise contended()
+        raise contention_error()
 
     async def _run_rounds(
         self, pact: Pact, key: str, motion: Motion | None, above: int, moved: Callable[[], None], deadline: float
     ) -> EnactDecree:
         # Read before any promise: if a majority then has no decree, this is the key from before the strong config.
-        local = await self.footing(pact, key, deadline=deadline)
+        local = await self.read_local_state(pact, key, deadline=deadline)
         highest, lost = max(above, local.promised), 0
         while True:
             began = self._clock.monotonic()
             ballot = decrees.next_ballot(highest, self._rng.bits(decrees.BALLOT_RANDOM_BITS), lost)
             draft = NO_DOT if motion is None else motion.draft
             vote = CastVote(bucket=pact.bucket, key=key, era=pact.era, ballot=ballot, draft=draft)
-            replies = await self._quorums.majority(pact, AskToVote(command=vote), deadline=deadline)
+            replies = await self._quorums.ask_majority(pact, AskToVote(command=vote), deadline=deadline)
             highest = max(reply.vote.promised for reply in replies)
             if all(reply.granted for reply in replies):
                 top = decrees.newest([reply.vote for reply in replies])
                 before = top.decree if top.accepted else local.shown
-                decree = before if motion is None else decrees.amended(before, motion)
+                decree = before if motion is None else decrees.apply_proposal(before, motion)
                 if decree != before:
                     moved()
                 if not (highest := await self._run_accept_phase(pact, replace(vote, decree=decree), deadline)):
@@ -118,11 +118,11 @@ class Proposer:
             lost += 1
             pause = min(2 * lost * (self._clock.monotonic() - began), RIVAL_PAUSE_SECONDS_MAX)
             await asyncio.sleep(self._rng.uniform(0, pause))
-            highest = max(highest, (await self.footing(pact, key, deadline=deadline)).promised)
+            highest = max(highest, (await self.read_local_state(pact, key, deadline=deadline)).promised)
 
     async def _run_accept_phase(self, pact: Pact, vote: CastVote, deadline: float) -> int:
         """Asks a majority to accept a value. Returns 0 if it is chosen, and otherwise the competing ballot."""
-        replies = await self._quorums.majority(pact, AskToVote(command=vote), deadline=deadline)
+        replies = await self._quorums.ask_majority(pact, AskToVote(command=vote), deadline=deadline)
         return max((max(reply.vote.promised, vote.ballot) for reply in replies if not reply.granted), default=0)
 
     def _announce(self, pact: Pact, chosen: EnactDecree) -> None:
@@ -132,13 +132,13 @@ class Proposer:
         if len(self._announcements) < TELLING_MAX:
             notify = partial(quorums.ask, AskToEnact(command=chosen))
             with suppress(Busy, Unavailable):
-                broadcast = quorums.first(len(others), others, notify, deadline=quorums.soon())
+                broadcast = quorums.run_until_quorum(len(others), others, notify, deadline=quorums.new_deadline())
                 task = self._tasks.spawn(broadcast, name="strong.tell")
                 self._announcements.add(task)
                 task.add_done_callback(self._announcements.discard)
 
 
-def contended() -> Busy:
+def contention_error() -> Busy:
     """Returns the error for a request that lost too many rounds to competing proposers."""
     return Busy("geo.key_contended", "the key is changing faster than the regions can vote on it", hint="try again")
 

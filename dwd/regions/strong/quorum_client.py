@@ -50,14 +50,14 @@ class QuorumClient:
             raise Unavailable("federation.none", "this node is not part of a federation yet")
         return federation
 
-    def soon(self) -> float:
+    def new_deadline(self) -> float:
         """Returns the deadline of one step."""
         return self._clock.monotonic() + ASK_SECONDS
 
     async def ask(self, request: Ask[A], region: Region) -> A:
         """Returns the region's answer. Raises as `Links.ask` does."""
         if region.number != self.federation().own.number:
-            return await self._links.ask(region, request, deadline=self.soon())
+            return await self._links.ask(region, request, deadline=self.new_deadline())
         answer: A = await self._handlers[type(request)](region, request)
         return answer
 
@@ -73,14 +73,14 @@ class QuorumClient:
     async def mark(self, pact: Pact, mark: PactMark) -> int:
         """Sets a mark in this region, and returns its log index."""
         command = MarkPact(bucket=pact.bucket, era=pact.era, mark=mark)
-        return (await self._meta.shard(self.first_shard(pact), command, deadline=self.soon())).index
+        return (await self._meta.shard(self.first_shard(pact), command, deadline=self.new_deadline())).index
 
     async def marks(self, pact: Pact) -> PactMarks:
         """Reads this region's marks, linearizably."""
         query = GetPactMarks(bucket=pact.bucket, era=pact.era)
-        return await self._meta.read_key(pact.bucket, "", query, deadline=self.soon())
+        return await self._meta.read_key(pact.bucket, "", query, deadline=self.new_deadline())
 
-    async def is_founded(self, pact: Pact) -> bool:
+    async def has_initial_data(self, pact: Pact) -> bool:
         """Returns whether this holder has the objects from before the bucket became strong, which have no votes."""
         if pact.era not in self._recounts and (marks := await self.marks(pact)).founded:
             eras = {config.era for config in self.federation().charter.pacts}
@@ -88,18 +88,18 @@ class QuorumClient:
             self._recounts[pact.era] = marks.recount
         return pact.era in self._recounts
 
-    async def require_founded(self, pact: Pact) -> None:
+    async def require_initial_data(self, pact: Pact) -> None:
         """Raises Unavailable geo.relearning if this region lacks the objects from before the bucket became strong."""
-        if not await self.is_founded(pact):
+        if not await self.has_initial_data(pact):
             raise Unavailable("geo.relearning", UNFOUNDED, hint="use another region; see `dwctl geo consistency`")
 
-    async def majority(self, pact: Pact, request: Ask[A], *, deadline: float) -> list[A]:
+    async def ask_majority(self, pact: Pact, request: Ask[A], *, deadline: float) -> list[A]:
         """Returns the answers of the first majority. Asks again if a voter began to relearn while they were counted.
 
         Raises Unavailable geo.no_quorum, geo.relearning.
         """
         while True:
-            await self.require_founded(pact)
+            await self.require_initial_data(pact)
             before = self._recounts[pact.era]
             answers = await self._count(pact, request, deadline)
             after = self._recounts[pact.era] = (await self.marks(pact)).recount
@@ -109,7 +109,7 @@ class QuorumClient:
     async def _count(self, pact: Pact, request: Ask[A], deadline: float) -> list[A]:
         charter = self.federation().charter
         needed, voters = bucket_config.quorum(charter, pact), bucket_config.voters(charter, pact)
-        answers, why = await self.first(needed, voters, partial(self.ask, request), deadline=deadline)
+        answers, why = await self.run_until_quorum(needed, voters, partial(self.ask, request), deadline=deadline)
         if len(answers) < max(needed, 1):
             raise Unavailable(
                 "geo.no_quorum",
@@ -124,7 +124,7 @@ class QuorumClient:
             )
         return answers
 
-    async def first(
+    async def run_until_quorum(
         self,
         needed: int,
         regions: Sequence[Region],

@@ -21,7 +21,7 @@ from dwd.regions.strong.messages import AskNews
 from dwd.regions.strong.payload_transfer import PayloadTransfer
 from dwd.regions.strong.proposer import Proposer
 from dwd.regions.strong.quorum_client import QuorumClient
-from dwd.regions.strong.voter import by_shard, first_page
+from dwd.regions.strong.voter import by_shard, merge_pages
 from dwd.runtime.concurrency import for_each_concurrent
 
 KEYS_AT_ONCE = 8
@@ -43,9 +43,9 @@ class StrongReader:
         """Applies the key's chosen value locally, so that a local read is linearizable."""
         if await self._has_not_begun(pact):
             return
-        chosen = await self._proposer.current(pact, key, ballot_min=ballot_min, deadline=deadline)
+        chosen = await self._proposer.read_chosen(pact, key, ballot_min=ballot_min, deadline=deadline)
         if chosen is not None and await self._find_unapplied(pact, [KeyNews(key=key, ballot=chosen.ballot)], deadline):
-            await self._payloads.show(pact, chosen, deadline=deadline)
+            await self._payloads.apply_chosen(pact, chosen, deadline=deadline)
 
     async def settle_range(self, pact: Pact, prefix: str, after: str, *, deadline: float) -> dict[str, Unavailable]:
         """Applies the chosen values of a key range locally. Returns an error for each key whose data is unreachable."""
@@ -63,10 +63,10 @@ class StrongReader:
             return unavailable
         query = replace(self._query(pact, after), prefix=prefix)
         while True:
-            pages = await self._quorums.majority(pact, AskNews(query=query), deadline=deadline)
+            pages = await self._quorums.ask_majority(pact, AskNews(query=query), deadline=deadline)
             # Only this region knows which values it once applied and has since lost.
             pages.append(await self._quorums.ask(AskNews(query=query), self._quorums.federation().own))
-            changes = first_page(change for page in pages for change in page.news)
+            changes = merge_pages(change for page in pages for change in page.news)
             keys = [change.key for change in await self._find_unapplied(pact, changes, deadline)]
             at_once = min(len(keys), KEYS_AT_ONCE)
             await for_each_concurrent(keys, settle, at_once=at_once)
@@ -103,7 +103,7 @@ class StrongReader:
 
     async def _has_not_begun(self, pact: Pact) -> bool:
         """Returns whether the bucket's config still waits for this region, so that it is active nowhere."""
-        return pact.state is PactState.OPENING and not await self._quorums.is_founded(pact)
+        return pact.state is PactState.OPENING and not await self._quorums.has_initial_data(pact)
 
     async def _find_unapplied(self, pact: Pact, news: Sequence[KeyNews], deadline: float) -> list[KeyNews]:
         unapplied: list[KeyNews] = []

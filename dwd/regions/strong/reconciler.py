@@ -80,7 +80,7 @@ class StrongReconciler:
         return not await self._switch.advance(pact, deadline=deadline)
 
     async def _verify_initial_data(self, pact: Pact, deadline: float) -> bool:
-        await self._switch.found(pact, deadline=deadline)
+        await self._switch.verify_initial_data(pact, deadline=deadline)
         return False
 
     async def _count(self, pact: Pact, deadline: float) -> bool:
@@ -106,7 +106,7 @@ class StrongReconciler:
             await self._meta.shard(group, SweepPacts(), deadline=deadline)
         more = chores.sweep
         for old in chores.drafts:
-            pact = self._meta.view.pact(old.bucket)
+            pact = self._meta.view.strong_config(old.bucket)
             if pact is not None and pact.state is PactState.ACTIVE:
                 motion = Motion(draft=old.draft, withdrawn=True)
                 chosen = await self._proposer.decide(pact, old.key, motion, deadline=deadline)

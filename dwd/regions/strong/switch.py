@@ -16,10 +16,10 @@ from functools import partial
 from dwd.base.errors import Conflict, InvalidArgument, Unavailable
 from dwd.base.regions import Federation, FederationConfig, Region
 from dwd.base.replication import Replication
-from dwd.base.strong_buckets import Pact, PactState, not_offered
+from dwd.base.strong_buckets import Pact, PactState, strong_unsupported_error
 from dwd.base.units import counted
 from dwd.meta.core.control.replication.federation_config import encode_charter
-from dwd.meta.core.shard.replication.entries import not_shared
+from dwd.meta.core.shard.replication.entries import make_not_replicated_error
 from dwd.meta.core.shard.strong.rows import PactMark
 from dwd.objects.context import Context
 from dwd.objects.strong_settings import incompatible_setting
@@ -69,14 +69,14 @@ class Switch:
 
         Raises InvalidArgument, or Unavailable if a region is unreachable, since writes would then block.
         """
-        charter, identity = self._quorums.federation().charter, self._meta.view.shared_bucket(bucket)
+        charter, identity = self._quorums.federation().charter, self._meta.view.shared_bucket_id(bucket)
         if not identity:
-            raise not_shared(bucket)
-        amend = partial(bucket_config.opened, bucket=bucket, identity=identity, settings=settings)
+            raise make_not_replicated_error(bucket)
+        amend = partial(bucket_config.open_config, bucket=bucket, identity=identity, settings=settings)
         if amend(charter) != charter:
-            pact = bucket_config.drafted(charter, bucket, identity, settings)
+            pact = bucket_config.build_config(charter, bucket, identity, settings)
             if setting := incompatible_setting(charter, pact, self._meta.view.documents(bucket)):
-                raise not_offered(bucket, setting)
+                raise strong_unsupported_error(bucket, setting)
             await self._require_all(charter, pact, deadline)
         await self._paxos.change(amend, deadline=deadline)
 
@@ -85,13 +85,13 @@ class Switch:
         if pact.state is PactState.ACTIVE:
             await self._require_all(self._quorums.federation().charter, pact, deadline)
         await self._paxos.change(
-            partial(bucket_config.closed, bucket=pact.bucket, identity=pact.identity), deadline=deadline
+            partial(bucket_config.close_config, bucket=pact.bucket, identity=pact.identity), deadline=deadline
         )
 
     async def finish(self, bucket: str, *, patience_seconds: float, deadline: float) -> str:
         """Advances the bucket's strong config until it is active or over. Returns what still blocks it, if anything."""
         limit = self._clock.monotonic() + patience_seconds
-        while (pact := self._meta.view.pact(bucket)) and pact.state is not PactState.ACTIVE:
+        while (pact := self._meta.view.strong_config(bucket)) and pact.state is not PactState.ACTIVE:
             if obstacle := await self.advance(pact, deadline=deadline):
                 if self._clock.monotonic() >= limit:
                     return obstacle
@@ -100,18 +100,18 @@ class Switch:
 
     async def advance(self, pact: Pact, *, deadline: float) -> str:
         """Takes an opening or closing strong config to its next state, or returns why it cannot."""
-        if obstacle := await self.obstacle(pact, deadline=deadline):
+        if obstacle := await self.find_blocker(pact, deadline=deadline):
             return obstacle
-        charter = await self._paxos.change(partial(bucket_config.advanced, pact=pact), deadline=deadline)
+        charter = await self._paxos.change(partial(bucket_config.advance_config, pact=pact), deadline=deadline)
         await self._ask_all(charter, pact, 0, deadline)  # so that writes are taken everywhere when this returns
         return ""
 
-    async def obstacle(self, pact: Pact, *, deadline: float) -> str:
+    async def find_blocker(self, pact: Pact, *, deadline: float) -> str:
         """Returns what blocks an opening or closing config. All regions close their shards before any is checked."""
         charter = self._quorums.federation().charter
         return await self._ask_all(charter, pact, 0, deadline) or await self._ask_all(charter, pact, pact.era, deadline)
 
-    async def absent(self, pact: Pact, *, relearn_without: Sequence[str] = ()) -> str:
+    async def describe_absent_voters(self, pact: Pact, *, relearn_without: Sequence[str] = ()) -> str:
         """Describes the voters that cannot vote now, and why. Raises InvalidArgument.
 
         Voters that are relearning may skip the regions in `relearn_without`.
@@ -130,17 +130,17 @@ class Switch:
         request = AskMemory(bucket=pact.bucket, era=pact.era, without=without)
         return await self._collect_blockers(request, voters, self._clock.monotonic() + ROLL_CALL_SECONDS)
 
-    async def found(self, pact: Pact, *, deadline: float) -> None:
+    async def verify_initial_data(self, pact: Pact, *, deadline: float) -> None:
         """Lets a region whose disks predate the strong config serve again, once its objects match the others'."""
-        if not await self._quorums.is_founded(pact):
+        if not await self._quorums.has_initial_data(pact):
             await self._check_replicated(self._quorums.federation(), pact, deadline)
 
-    async def learn_pacts(self, peer: Region) -> None:
+    async def sync_strong_configs(self, peer: Region) -> None:
         """Applies the peer's strong configs to every shard. A majority confirms those that are still opening."""
         quorums = self._quorums
-        await self._paxos.greet(peer, quorums.federation().charter, deadline=quorums.soon())
+        await self._paxos.exchange_config(peer, quorums.federation().charter, deadline=quorums.new_deadline())
         if any(config.state is PactState.OPENING for config in quorums.federation().charter.pacts):
-            await self._paxos.change(lambda charter: charter, deadline=quorums.soon())
+            await self._paxos.change(lambda charter: charter, deadline=quorums.new_deadline())
         await self._follow(encode_charter(quorums.federation().charter), peer)
 
     async def _require_all(self, charter: FederationConfig, pact: Pact, deadline: float) -> None:
@@ -165,7 +165,7 @@ class Switch:
             if obstacle := (await self._quorums.ask(request, region)).obstacle:
                 raise Conflict("geo.strong_changing", obstacle)
 
-        ready, why = await self._quorums.first(len(regions), regions, ask, deadline=deadline)
+        ready, why = await self._quorums.run_until_quorum(len(regions), regions, ask, deadline=deadline)
         return "" if len(ready) == len(regions) else why
 
     async def _answer(self, asking: Region, request: AskPactReadiness) -> PactReadiness:
@@ -176,7 +176,7 @@ class Switch:
         if pact is None or pact.state is PactState.ACTIVE or federation.own.witness:
             return PactReadiness(obstacle="")
         check = self._check_replicated if pact.state is PactState.OPENING else self._check_applied
-        obstacle = await check(federation, pact, self._quorums.soon())
+        obstacle = await check(federation, pact, self._quorums.new_deadline())
         if pact.state is PactState.OPENING and not obstacle:
             for holder in self._quorums.other_holders(pact):
                 await self._watermarks.advance(holder)
@@ -184,11 +184,11 @@ class Switch:
 
     async def _check_replicated(self, federation: Federation, pact: Pact, deadline: float) -> str:
         view, row = self._meta.view, self._meta.view.bucket(pact.bucket)
-        if row is None or view.shared_bucket(pact.bucket) != pact.identity:
+        if row is None or view.shared_bucket_id(pact.bucket) != pact.identity:
             return "it does not have the bucket yet" if federation.own.number in pact.holders else ""
         if setting := incompatible_setting(federation.charter, pact, view.documents(pact.bucket)):
             return f"its bucket settings require {setting}"
-        wanted = shard_config.wanted_share(view, federation, row)
+        wanted = shard_config.desired_replication(view, federation, row)
         for group in self._meta.holders(pact.bucket):
             share = (await shard_config.shares_of(self._meta, group, bucket=row.name, deadline=deadline)).get(row.name)
             if share is None or share.adopting or not shard_config.is_as_wanted(share, wanted):

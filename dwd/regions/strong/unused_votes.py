@@ -50,7 +50,7 @@ class UnusedVotes:
         self._counts = Records("strong-unused-votes", Counted, meta=meta, clock=clock)
         self._passes: dict[int, _Pass] = {}
 
-    def refusal(self, pact: Pact) -> PermissionDenied | None:
+    def limit_error(self, pact: Pact) -> PermissionDenied | None:
         """Returns the error for a new key, if the bucket has reached its limit."""
         if not 0 < self._limit(pact) <= self._read_row_count(pact):
             return None
@@ -87,7 +87,7 @@ class UnusedVotes:
         """Removes the counts of strong configs that have ended."""
         configs = self._strong_configs()
         self._passes = {config.era: self._passes[config.era] for config in configs if config.era in self._passes}
-        for name in {record.name for record in self._counts.known(self._meta.view)}.difference(
+        for name in {record.name for record in self._counts.read_local(self._meta.view)}.difference(
             map(_record_name, configs)
         ):
             await self._counts.remove(name)
@@ -97,7 +97,7 @@ class UnusedVotes:
             await self._counts.put(_record_name(pact), Counted(rows=rows))
 
     def _read_row_count(self, pact: Pact) -> int:
-        records = self._counts.known(self._meta.view, _record_name(pact))
+        records = self._counts.read_local(self._meta.view, _record_name(pact))
         return next((record.value.rows for record in records if record.name == _record_name(pact)), 0)
 
     def _describe_count(self, pact: Pact) -> str:
@@ -110,7 +110,7 @@ class UnusedVotes:
         if (limit := DELETED_KEYS_MAX.of(view.topology())) or (row := view.bucket(pact.bucket)) is None:
             return limit
         holders = ((Holder.BUCKET, row.name), (Holder.USER, row.owner))
-        quotas = [find(*holder) for holder in holders for find in (view.quota, view.federal_quota)]
+        quotas = [find(*holder) for holder in holders for find in (view.quota, view.federation_quota)]
         if all(quota == NO_QUOTA for quota in quotas):
             return 0
         return max(DEFAULT_ROWS, min((quota.objects for quota in quotas if quota.objects), default=0))

@@ -67,9 +67,9 @@ class VoteRecovery:
         self._meta, self._quorums, self._clock = meta, quorums, clock
         self._recalls: defaultdict[int, _RecoveryState] = defaultdict(_RecoveryState)
 
-    async def require(self, pact: Pact) -> None:
+    async def require_recovered(self, pact: Pact) -> None:
         """Waits briefly until this region may vote. Raises Unavailable geo.relearning otherwise."""
-        while obstacle := await self.obstacle(pact):
+        while obstacle := await self.find_blocker(pact):
             if self._clock.monotonic() >= self._recalls[pact.era].grace_until:
                 raise Unavailable(
                     "geo.relearning",
@@ -78,7 +78,7 @@ class VoteRecovery:
                 )
             await asyncio.sleep(AGAIN_SECONDS)
 
-    async def obstacle(self, pact: Pact) -> str:
+    async def find_blocker(self, pact: Pact) -> str:
         """Returns why this region may not vote, or an empty string if it may."""
         state = self._recalls[pact.era]
         if not state.sure and not state.doubted:
@@ -90,7 +90,7 @@ class VoteRecovery:
         detail = f" ({state.trouble})" if state.trouble else ""
         return f"the region has restarted and must relearn its votes from all other voters{detail}"
 
-    def excuse(self, pact: Pact, regions: tuple[RegionId, ...]) -> None:
+    def allow_skipping(self, pact: Pact, regions: tuple[RegionId, ...]) -> None:
         """Allows this process to relearn without the given regions if they do not answer."""
         self._recalls[pact.era].excused.update(set(regions).intersection(pact.voters))
 
@@ -124,9 +124,9 @@ class VoteRecovery:
 
     async def _advance_recovery(self, pact: Pact) -> bool:
         group = self._quorums.first_shard(pact)
-        if not await self.obstacle(pact):
+        if not await self.find_blocker(pact):
             query = GetPactMarks(bucket=pact.bucket, era=pact.era)
-            marks = await self._meta.read_nearby(group, query, deadline=self._quorums.soon())
+            marks = await self._meta.read_nearby(group, query, deadline=self._quorums.new_deadline())
             if marks.doubted > marks.vouched:
                 await self._quorums.mark(pact, PactMark.VOUCHED)
         elif self._meta.leads(group) or self._recalls[pact.era].excused:
@@ -173,7 +173,7 @@ class VoteRecovery:
         own = self._quorums.federation().own.number
         for group, batch in by_shard.items():
             command = AdoptVotes(bucket=pact.bucket, era=pact.era, region=own, votes=tuple(batch))
-            await self._meta.shard(group, command, deadline=self._quorums.soon())
+            await self._meta.shard(group, command, deadline=self._quorums.new_deadline())
         if votes:
             state.after[region.number] = votes[-1].key
         else:

@@ -9,7 +9,7 @@ from dwd.base.errors import InvalidArgument, PermissionDenied
 from dwd.base.ids import GroupId
 from dwd.base.limits import COMMAND_BYTES_MAX
 from dwd.base.regions import Region
-from dwd.base.strong_buckets import Pact, changing
+from dwd.base.strong_buckets import Pact, strong_changing_error
 from dwd.meta.client import MetaClient
 from dwd.meta.codec import encode_value
 from dwd.meta.core.shard.strong.commands import NEWS_MAX, VOTES_MAX, ClearNews, GetVote, NewsPage, VotesPage
@@ -46,13 +46,13 @@ class Voter:
         self._quorums.serve(AskVotes, self._list_votes)
 
     async def _report_vote(self, asking: Region, request: AskVote) -> KeyVote:
-        await self._memory.require(self._admit(asking, request, request.query.bucket, request.query.era))
+        await self._memory.require_recovered(self._admit(asking, request, request.query.bucket, request.query.era))
         return await self._read(request.query)
 
     async def _vote(self, asking: Region, request: AskToVote) -> VoterReply:
         command = request.command
-        await self._memory.require(self._admit(asking, request, command.bucket, command.era))
-        receipt = await self._meta.keyed(command, deadline=self._quorums.soon())
+        await self._memory.require_recovered(self._admit(asking, request, command.bucket, command.era))
+        receipt = await self._meta.keyed(command, deadline=self._quorums.new_deadline())
         if command.decree is not None or not receipt.existed:
             return VoterReply(granted=receipt.existed, vote=KeyVote(promised=receipt.promised_ballot))
         vote = await self._read(GetVote(bucket=command.bucket, key=command.key, era=command.era))
@@ -61,26 +61,28 @@ class Voter:
     async def _apply_chosen(self, asking: Region, request: AskToEnact) -> VoterReply:
         pact = self._admit(asking, request, request.command.bucket, request.command.era)
         if self._quorums.federation().own.number in pact.holders:  # a write without a vote would pass for a later one
-            await self._quorums.require_founded(pact)
-        return VoterReply(granted=(await self._meta.keyed(request.command, deadline=self._quorums.soon())).existed)
+            await self._quorums.require_initial_data(pact)
+        return VoterReply(
+            granted=(await self._meta.keyed(request.command, deadline=self._quorums.new_deadline())).existed
+        )
 
     async def _serve_news(self, asking: Region, request: AskNews) -> NewsPage:
-        query, deadline = request.query, self._quorums.soon()
-        await self._memory.require(self._admit(asking, request, query.bucket, query.era))
+        query, deadline = request.query, self._quorums.new_deadline()
+        await self._memory.require_recovered(self._admit(asking, request, query.bucket, query.era))
         for group, shown in by_shard(self._meta, query.bucket, request.shown).items():
             command = ClearNews(bucket=query.bucket, era=query.era, region=asking.number, news=tuple(shown))
             await self._meta.shard(group, command, deadline=deadline)
         news: list[KeyNews] = []
         for group in self._meta.holders(query.bucket):
             news += (await self._meta.read_group(group, query, deadline=deadline)).news
-        return NewsPage(news=first_page(news))
+        return NewsPage(news=merge_pages(news))
 
     async def _report_readiness(self, asking: Region, request: AskMemory) -> PactReadiness:
         pact = self._admit(asking, request, request.bucket, request.era, witnesses=not request.without)
-        self._memory.excuse(pact, request.without)
-        if self._quorums.federation().own.number in pact.holders and not await self._quorums.is_founded(pact):
+        self._memory.allow_skipping(pact, request.without)
+        if self._quorums.federation().own.number in pact.holders and not await self._quorums.has_initial_data(pact):
             return PactReadiness(obstacle=UNFOUNDED)
-        return PactReadiness(obstacle=await self._memory.obstacle(pact))
+        return PactReadiness(obstacle=await self._memory.find_blocker(pact))
 
     async def _recount(self, asking: Region, request: AskToRecount) -> VoterReply:
         pact = self._admit(asking, request, request.bucket, request.era, witnesses=True)
@@ -88,7 +90,7 @@ class Voter:
         return VoterReply(granted=True)
 
     async def _list_votes(self, asking: Region, request: AskVotes) -> VotesPage:
-        query, deadline = request.query, self._quorums.soon()
+        query, deadline = request.query, self._quorums.new_deadline()
         self._admit(asking, request, query.bucket, query.era, witnesses=True)
         votes: list[NamedVote] = []
         for group in self._meta.holders(query.bucket):
@@ -96,12 +98,12 @@ class Voter:
         return VotesPage(votes=tuple(sorted(votes, key=lambda vote: vote.key)[:VOTES_MAX]))
 
     async def _read(self, query: GetVote) -> KeyVote:
-        return await self._meta.read_key(query.bucket, query.key, query, deadline=self._quorums.soon())
+        return await self._meta.read_key(query.bucket, query.key, query, deadline=self._quorums.new_deadline())
 
     def _admit(self, asking: Region, request: object, bucket: str, era: int, *, witnesses: bool = False) -> Pact:
         pact = next((config for config in self._quorums.federation().charter.pacts if config.era == era), None)
         if pact is None:
-            raise changing(bucket)
+            raise strong_changing_error(bucket)
         if asking.number not in (pact.voters if witnesses else pact.holders):
             raise PermissionDenied("federation.witness", "only regions that store a bucket can change its objects")
         if len(encode_value(request)) > COMMAND_BYTES_MAX // 2:
@@ -117,7 +119,7 @@ def by_shard(meta: MetaClient, bucket: str, news: Iterable[KeyNews]) -> dict[Gro
     return groups
 
 
-def first_page(news: Iterable[KeyNews]) -> tuple[KeyNews, ...]:
+def merge_pages(news: Iterable[KeyNews]) -> tuple[KeyNews, ...]:
     """Merges pages that begin at the same key into one page, keeping each key's highest ballot."""
     highest = {change.key: change for change in sorted(news, key=lambda change: (change.key, change.ballot))}
     return tuple(highest.values())[:NEWS_MAX]

@@ -13,11 +13,11 @@ from dataclasses import replace
 from dwd.base.crdt.register import NO_DOT
 from dwd.base.errors import DwError, InvariantViolation, OutcomeUnknown
 from dwd.base.ids import Stamp
-from dwd.base.strong_buckets import Pact, PactState, changing, not_offered
-from dwd.base.versions import CURRENT, NULL_VERSION, Versioning, draft_dot, is_draft
+from dwd.base.strong_buckets import Pact, PactState, strong_changing_error, strong_unsupported_error
+from dwd.base.versions import CURRENT, NULL_VERSION, Versioning, draft_stamp, is_draft
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.idempotency import Once, answered_before, receipt_of
+from dwd.meta.core.idempotency import Once, make_duplicate_error, receipt_of
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import CompleteUpload, DeleteObject, DeleteSeen, DeleteVersion, Precondition
 from dwd.meta.core.shard.put import Draftable
@@ -28,7 +28,7 @@ from dwd.objects.regions_port import DRAFTED_FIELD, Change
 from dwd.regions.strong.core import decrees
 from dwd.regions.strong.core.decrees import Motion
 from dwd.regions.strong.payload_transfer import PayloadTransfer
-from dwd.regions.strong.proposer import Proposer, contended
+from dwd.regions.strong.proposer import Proposer, contention_error
 from dwd.regions.strong.unused_votes import UnusedVotes
 
 
@@ -41,13 +41,13 @@ class StrongWriter:
 
     async def write(self, pact: Pact, row: BucketRow, change: Change, *, once: Once | None, deadline: float) -> Receipt:
         if pact.state is not PactState.ACTIVE:
-            raise changing(row.name)
+            raise strong_changing_error(row.name)
         if row.versioning is not Versioning.OFF:
-            raise not_offered(row.name, "versioning")
+            raise strong_unsupported_error(row.name, "versioning")
         command, seen = await self._make_draft_command(pact, change, deadline)
         key, condition = command.key, command.precondition
-        if (once is not None or not isinstance(command, DeleteObject)) and (full := self._unused.refusal(pact)):
-            local = await self._proposer.footing(pact, key, deadline=deadline)
+        if (once is not None or not isinstance(command, DeleteObject)) and (full := self._unused.limit_error(pact)):
+            local = await self._proposer.read_local_state(pact, key, deadline=deadline)
             if not local.promised and local.shown.etag is None:
                 raise full
         if once is not None:  # what is remembered is a draft, which means nothing outside of its strong config
@@ -58,11 +58,11 @@ class StrongWriter:
         except DwError as error:
             if earlier := receipt_of(error):
                 existed = await self.resume(pact, row, key, earlier.version_id, condition, deadline=deadline)
-                raise answered_before(replace(earlier, existed=existed, count=CURRENT)) from None
+                raise make_duplicate_error(replace(earlier, existed=existed, count=CURRENT)) from None
             raise
         if not is_draft(receipt.version_id):
             return receipt  # an upload that was completed long ago
-        motion = Motion(draft=draft_dot(receipt.version_id), condition=condition, seen=seen)
+        motion = Motion(draft=draft_stamp(receipt.version_id), condition=condition, seen=seen)
         resumable = once is not None or isinstance(command, CompleteUpload)
         try:
             existed = await self._commit_draft(pact, row, key, motion, resumable=resumable, deadline=deadline)
@@ -75,30 +75,32 @@ class StrongWriter:
         self, pact: Pact, row: BucketRow, key: str, name: int, condition: Precondition, *, deadline: float
     ) -> bool:
         if pact.state is not PactState.ACTIVE:
-            raise changing(row.name)
-        motion = Motion(draft=draft_dot(name), condition=condition)
+            raise strong_changing_error(row.name)
+        motion = Motion(draft=draft_stamp(name), condition=condition)
         return await self._commit_draft(pact, row, key, motion, resumable=True, deadline=deadline)
 
     async def _make_draft_command(self, pact: Pact, change: Change, deadline: float) -> tuple[Draftable, Stamp]:
         """Returns the command that creates the draft, and the write ID that the key must still have."""
         if isinstance(change, CompleteUpload) and change.precondition != decrees.ANY:
             # A draft consumes the upload, so check first: an upload whose precondition already fails is kept.
-            before = (await self._proposer.footing(pact, change.key, deadline=deadline)).shown
-            chosen = await self._proposer.current(pact, change.key, deadline=deadline)
+            before = (await self._proposer.read_local_state(pact, change.key, deadline=deadline)).shown
+            chosen = await self._proposer.read_chosen(pact, change.key, deadline=deadline)
             motion = Motion(draft=NO_DOT, condition=change.precondition)
-            _raise_if_rejected(decrees.judge(before if chosen is None else chosen.decree, motion))
+            _raise_if_rejected(decrees.evaluate_proposal(before if chosen is None else chosen.decree, motion))
         if isinstance(change, Draftable):
             return change, NO_DOT
         deletion = DeleteObject(bucket=change.bucket, key=change.key, bucket_epoch=change.bucket_epoch)
         if isinstance(change, DeleteSeen):
-            local = await self._proposer.footing(pact, change.key, deadline=deadline)
+            local = await self._proposer.read_local_state(pact, change.key, deadline=deadline)
             if local.changed != change.seen:
                 _raise_if_rejected(Fate.NOT_AS_SEEN)
             return deletion, local.shown.dot
         if not isinstance(change, DeleteVersion):
-            raise not_offered(change.bucket, "editing an object's tags or ACL; upload the object again instead")
+            raise strong_unsupported_error(
+                change.bucket, "editing an object's tags or ACL; upload the object again instead"
+            )
         if change.version != NULL_VERSION:
-            raise not_offered(change.bucket, "versioning")
+            raise strong_unsupported_error(change.bucket, "versioning")
         return deletion, NO_DOT
 
     async def _commit_draft(
@@ -132,20 +134,20 @@ class StrongWriter:
         resumable: bool,
         deadline: float,
     ) -> Fate:
-        local = await self._proposer.footing(pact, key, motion.draft, deadline=deadline)
+        local = await self._proposer.read_local_state(pact, key, motion.draft, deadline=deadline)
         motion = replace(motion, etag=local.draft_etag, withdrawn=not local.has_draft)
-        is_read = not (resumable or local.promised or decrees.changes(local.shown, motion))
-        if is_read and await self._proposer.current(pact, key, deadline=deadline) is None:
+        is_read = not (resumable or local.promised or decrees.would_change(local.shown, motion))
+        if is_read and await self._proposer.read_chosen(pact, key, deadline=deadline) is None:
             await self._drop_draft(row, key, motion.draft, deadline)  # a vote would leave a row in every voter
-            return decrees.judge(local.shown, motion)
+            return decrees.evaluate_proposal(local.shown, motion)
         if motion.etag is not None:
-            await self._payloads.secure(pact, row, key, motion.draft, deadline=deadline)
+            await self._payloads.replicate_draft(pact, row, key, motion.draft, deadline=deadline)
         chosen = await self._proposer.decide(pact, key, motion, moved=proposed.set, deadline=deadline)
         with suppress(DwError):  # the value is chosen anyway, and the next read applies it
             await self._meta.keyed(chosen, deadline=deadline)
-        outcome = chosen.decree.fate_of(motion.draft)
+        outcome = chosen.decree.outcome_of(motion.draft)
         if outcome is None:
-            raise contended()
+            raise contention_error()
         return outcome
 
     async def _drop_draft(self, row: BucketRow, key: str, draft: Stamp, deadline: float) -> None:
@@ -154,5 +156,5 @@ class StrongWriter:
 
 
 def _raise_if_rejected(fate: Fate) -> None:
-    if (error := decrees.refusal(fate)) is not None:
+    if (error := decrees.outcome_error(fate)) is not None:
         raise error

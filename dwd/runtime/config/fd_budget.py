@@ -18,6 +18,6 @@ class FdBudget:
     sql: int = 0
 
     @property
-    def short(self) -> bool:
+    def is_too_low(self) -> bool:
         """Whether the limit is below what the settings need."""
         return self.limit < self.needed

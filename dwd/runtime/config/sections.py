@@ -12,13 +12,13 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, field_valida
 from dwd.base import limits
 from dwd.base.balance import Strategy
 from dwd.base.units import GIB, KIB, MIB
-from dwd.runtime.config.values import Address, Auto, Label, Name, RegionProxy, Size, typed_value
-from dwd.runtime.resources import suits_device_processes
+from dwd.runtime.config.values import Address, Auto, Label, Name, RegionProxy, Size, parse_by_field_type
+from dwd.runtime.resources import can_fit_device_processes
 
 
 class Section(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid", validate_default=True, defer_build=True)
-    _typed = field_validator("*", mode="before")(typed_value)
+    _typed = field_validator("*", mode="before")(parse_by_field_type)
 
 
 def _derive_node_name() -> str:
@@ -313,7 +313,7 @@ class MetadataCopyMode(Enum):
 class Blocks(Section):
     """Object data on the devices."""
 
-    device_processes: Annotated[bool, Auto(lambda: suits_device_processes(1))] = Field(
+    device_processes: Annotated[bool, Auto(lambda: can_fit_device_processes(1))] = Field(
         default=False,
         description=(
             "Run each device in a process of its own, for machines with many cores. auto: on machines where "

@@ -11,11 +11,11 @@ from typing import Annotated, Any, Self, get_args
 from pydantic import AfterValidator, BaseModel, BeforeValidator, GetCoreSchemaHandler, ValidationInfo
 from pydantic_core import CoreSchema, PydanticCustomError, core_schema
 
-from dwd.base.choices import spelled_as
+from dwd.base.choices import match_spelling
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
-from dwd.base.quantities import in_unit, parse_bytes, parse_rate
+from dwd.base.quantities import convert_to_unit, parse_bytes, parse_rate
 from dwd.base.validation.names import LABEL, NAME
 from dwd.base.validation.rules import Rule
 
@@ -94,7 +94,7 @@ class Auto:
     choose: Callable[[], object]
 
 
-def typed_value(cls: type[BaseModel], value: object, info: ValidationInfo) -> object:
+def parse_by_field_type(cls: type[BaseModel], value: object, info: ValidationInfo) -> object:
     """Parses a string by its field's type: a boolean, an enum, or a number in the unit that ends the field's name."""
     if not isinstance(value, str):
         return value
@@ -105,13 +105,15 @@ def typed_value(cls: type[BaseModel], value: object, info: ValidationInfo) -> ob
             return marker.choose()
     for kind in (annotation, *get_args(annotation)):
         if kind is bool:
-            return spelled_as(value, ("true", "false"))
+            return match_spelling(value, ("true", "false"))
         if isinstance(kind, type) and issubclass(kind, Enum):
-            return spelled_as(value, (member.value for member in kind))
+            return match_spelling(value, (member.value for member in kind))
         if kind in (int, float):
             try:
                 return (
-                    str(parse_rate(value)) if name.endswith("bytes_per_second") else in_unit(value, _infer_unit(name))
+                    str(parse_rate(value))
+                    if name.endswith("bytes_per_second")
+                    else convert_to_unit(value, _infer_unit(name))
                 )
             except InvalidArgument as error:
                 raise ValueError(f"{error.message}, {error.hint}") from error

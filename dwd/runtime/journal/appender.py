@@ -18,7 +18,7 @@ from dwd.runtime.journal.frames import (
     SECTOR_BYTES,
     Frame,
     Position,
-    aligned,
+    align_up,
     encode_batch,
     frame_bytes,
     pad_to_sector,
@@ -89,7 +89,7 @@ class Appender:
         """
         if self.failed is not None:
             raise self.failed
-        size = aligned(BATCH_HEADER_BYTES + sum(map(frame_bytes, frames)), self._sector_bytes)
+        size = align_up(BATCH_HEADER_BYTES + sum(map(frame_bytes, frames)), self._sector_bytes)
         if size > self.policy.segment_bytes - HEADER_BYTES:
             raise InvalidArgument("journal.append_size", f"a batch of {size} bytes is larger than a segment")
         is_sealed = self._sealed == self._segment or self._offset % self._sector_bytes  # 1.2 did not pad
@@ -244,7 +244,7 @@ class Appender:
         in_steps = self.policy.allocate_bytes < self.policy.segment_bytes
         if in_steps and self._file is not None and self._allocated > self._offset:
             with contextlib.suppress(DwError):
-                self._file.truncate(aligned(self._offset, self._sector_bytes))
+                self._file.truncate(align_up(self._offset, self._sector_bytes))
                 self._allocated = self._offset
 
     def _write_opening(self) -> None:

@@ -91,7 +91,7 @@ class BatchHead:
     frames: tuple[FrameHeader, ...]
 
 
-def aligned(length: int, unit: int = BATCH_ALIGNMENT) -> int:
+def align_up(length: int, unit: int = BATCH_ALIGNMENT) -> int:
     """Rounds `length` up to a multiple of `unit`."""
     return -(-length // unit) * unit
 
@@ -141,7 +141,7 @@ def encode_batch(
     start = _seed_batch(seed, offset)
     head += _BATCH_CRC.pack(crc32c(table, crc32c(head, start)))
     buffers[0] = head + _BATCH_CRC.pack(crc32c(head, start)) + table
-    padding = aligned(end) - end
+    padding = align_up(end) - end
     if padding:
         buffers.append(bytes(padding))
     return buffers, positions, end + padding - offset
@@ -161,7 +161,7 @@ class BatchShape:
         return BATCH_HEADER_BYTES + self.frames * FRAME_HEADER_BYTES
 
 
-def decode_shape(head: Buffer, *, offset: int, seed: int) -> BatchShape | None:
+def decode_fixed_header(head: Buffer, *, offset: int, seed: int) -> BatchShape | None:
     """Decodes the fixed header of the batch at `offset`. Returns None if no valid batch starts there."""
     if len(head) < BATCH_HEADER_BYTES:
         return None
@@ -191,7 +191,7 @@ def decode_head(shape: BatchShape, head: Buffer, *, segment: int, offset: int, s
         end += size
     if end - offset != shape.length:
         return None
-    return BatchHead(sequence=shape.sequence, offset=offset, end=aligned(end), frames=tuple(frames))
+    return BatchHead(sequence=shape.sequence, offset=offset, end=align_up(end), frames=tuple(frames))
 
 
 def _seed_batch(seed: int, offset: int) -> int:

@@ -47,7 +47,7 @@ class JournalReader:
             raise Corrupt("journal.short", f"segment {segment} ends before offset {offset + length}", segment=segment)
         return content
 
-    def forget(self, segment: int) -> None:
+    def close_segment(self, segment: int) -> None:
         """Close the file of a segment that is about to be removed."""
         with self._lock:
             file = self._open.pop(segment, None)

@@ -65,7 +65,7 @@ class _Segment:
 class Recovery:
     """Yields SegmentBegun, ScannedBatch and Damage in write order. Iterate once, then read `tail` and `torn`.
 
-    Nothing is changed on disk; `cut` and `Appender` do that.
+    Nothing is changed on disk; `truncate_torn_batch` and `Appender` do that.
     """
 
     def __init__(self, files: Files, paths: Mapping[int, Path], *, journal: bytes | None = None) -> None:
@@ -158,7 +158,7 @@ class Recovery:
         self._segments = remaining
 
 
-def settle(files: Files, path: Path) -> None:
+def reload_last_segment(files: Files, path: Path) -> None:
     """Makes reads of the last segment return what the disk holds. Raises StorageFailed.
 
     After a restart without a reboot, the page cache shows batches whose sync never happened, or failed.
@@ -167,7 +167,7 @@ def settle(files: Files, path: Path) -> None:
     files.sync_directory(path.parent)
 
 
-def cut(files: Files, path: Path, damage: Damage) -> None:
+def truncate_torn_batch(files: Files, path: Path, damage: Damage) -> None:
     """Durably truncates a bad final batch. Call it before appending again. Raises StorageFailed."""
     with contextlib.closing(files.open(path)) as file:
         file.truncate(damage.offset)

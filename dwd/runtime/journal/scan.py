@@ -18,8 +18,8 @@ from dwd.runtime.journal.frames import (
     PADDING_KIND,
     BatchHead,
     FrameHeader,
+    decode_fixed_header,
     decode_head,
-    decode_shape,
     segment_seed,
 )
 from dwd.runtime.journal.segments import HEADER_BYTES
@@ -105,7 +105,7 @@ class SegmentScan:
 
     def _read_batch(self) -> ScannedBatch | BatchHead | None:
         """Returns the batch at `offset`, only its header if a payload is corrupt, or None if the header is invalid."""
-        shape = decode_shape(self._read(self.offset, BATCH_HEADER_BYTES), offset=self.offset, seed=self._seed)
+        shape = decode_fixed_header(self._read(self.offset, BATCH_HEADER_BYTES), offset=self.offset, seed=self._seed)
         if shape is None or shape.sequence != self.sequence:
             return None
         content = self._read(self.offset, shape.length)
@@ -166,7 +166,7 @@ class SegmentScan:
         )
         for offset in range(start, self._size, BATCH_ALIGNMENT):
             head = self._read(offset, BATCH_HEADER_BYTES)
-            shape = decode_shape(head, offset=offset, seed=self._seed)
+            shape = decode_fixed_header(head, offset=offset, seed=self._seed)
             if shape is None or not self.sequence < shape.sequence <= sequence_max:
                 continue
             if self._sequence_end is None or shape.sequence < self._sequence_end:

@@ -56,11 +56,11 @@ class Busiest:
         self._candidates[value] = self._candidates.get(value, 0) + requests
         return OTHER
 
-    def knows(self, value: str) -> bool:
+    def is_tracked(self, value: str) -> bool:
         """Returns whether requests were counted for the value, and are still remembered."""
         return value in self._named or value in self._candidates
 
-    def review(self, now: float) -> None:
+    def rerank_if_due(self, now: float) -> None:
         """Replaces the least busy values with busier ones, if a review is due at this monotonic time."""
         if self._review_at is not None and now < self._review_at:
             return
@@ -78,7 +78,7 @@ class Busiest:
         self._absent_until.update(dict.fromkeys(losers, now + ABSENT_SECONDS))
         for instrument in metrics.instruments() if losers else ():
             if isinstance(instrument, metrics.Cumulative) and self.name in instrument.labels:
-                instrument.forget(self.name, losers)
+                instrument.remove_series(self.name, losers)
 
 
 BUCKETS = Busiest("bucket")

@@ -68,10 +68,10 @@ class Health:
     def live(self) -> HealthReport:
         return _run_checks(self._live)
 
-    def started(self) -> HealthReport:
+    def check_startup(self) -> HealthReport:
         return _run_checks(self._live | self._started)
 
-    def ready(self) -> HealthReport:
+    def check_readiness(self) -> HealthReport:
         return _run_checks(self._live | self._started | self._ready)
 
     def _add(self, checks: dict[str, Check], name: str, check: Check) -> None:

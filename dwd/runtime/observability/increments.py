@@ -85,7 +85,7 @@ class IncrementMerger:
         return [(value, dict(key) | self._labels) for value, key in readings]
 
 
-def before_export(gatherer: Callable[[], Awaitable[None]]) -> Callable[[], None]:
+def register_gatherer(gatherer: Callable[[], Awaitable[None]]) -> Callable[[], None]:
     """Registers a callback for `gather`, and returns a function that unregisters it."""
     _gatherers.append(gatherer)
     return partial(_gatherers.remove, gatherer)

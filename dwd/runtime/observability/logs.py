@@ -32,7 +32,7 @@ from structlog.typing import EventDict, Processor, WrappedLogger
 
 from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.clock import Clock
-from dwd.base.escaping import visible, visible_lines
+from dwd.base.escaping import escape_invisible, escape_lines
 from dwd.base.redaction import REDACTED, SECRET_NAME
 from dwd.base.units import MIB
 from dwd.runtime.observability import metrics, recent_lines
@@ -147,7 +147,7 @@ def configure(
     _adopt_standard_logging(target, budget, shared, render, max(level.number, logging.WARNING))
 
 
-def rendered(event: str, **fields: object) -> str:
+def render_line(event: str, **fields: object) -> str:
     """Returns the line that this process would write for an event, and writes nothing."""
     line: Any = {"event": event, **fields}
     for processor in structlog.get_config()["processors"]:
@@ -291,9 +291,9 @@ def _escape(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict
         if isinstance(value, str) and not value.isprintable():
             text = mask_card_numbers(value)
             if name in {"exception", "stack"}:
-                event[name] = visible_lines(text)
+                event[name] = escape_lines(text)
             else:
-                event[name] = visible(text) if name == "event" else UserString(text)
+                event[name] = escape_invisible(text) if name == "event" else UserString(text)
     return event
 
 

@@ -144,14 +144,14 @@ class Cumulative(Instrument, Generic[Cell]):
         self._as_written: dict[Key, Cell] = {}
         """The same cells keyed by unsorted labels, so that recording needs no sort."""
 
-    def forget(self, label: str, values: Set[str]) -> None:
+    def remove_series(self, label: str, values: Set[str]) -> None:
         """Ends the series in which `label` has one of these values."""
         with self._lock:
             self._cells = {key: cell for key, cell in self._cells.items() if dict(key).get(label) not in values}
             self._as_written = {}
 
     def _get_or_create_cell(self, written: Key) -> Cell:
-        key = canonical(written)
+        key = normalize_labels(written)
         with self._lock:
             if key not in self._cells and len(self._cells) >= LABEL_SETS_MAX:
                 return self._cells.setdefault(OVERFLOW, self._empty())
@@ -175,7 +175,7 @@ class Counter(Cumulative[_Sum]):
         cell = self._as_written.get(key) or self._get_or_create_cell(key)
         cell.total += amount
 
-    def follow(self, totals: Callable[[], Reading]) -> None:
+    def include_totals(self, totals: Callable[[], Reading]) -> None:
         """Includes totals that are maintained elsewhere, such as in the kernel. `values` reads them on each call."""
         self._followed = totals
 
@@ -318,12 +318,12 @@ def _sort_by_name(declared: tuple[Instrument, ...]) -> tuple[Instrument, ...]:
     return tuple(sorted(declared, key=lambda instrument: instrument.name))
 
 
-def named(name: str) -> Instrument | None:
+def get_instrument(name: str) -> Instrument | None:
     return _instruments.get(name)
 
 
 @lru_cache(maxsize=16_384)
-def canonical(key: Key) -> Key:
+def normalize_labels(key: Key) -> Key:
     """Returns the label set sorted, with its values as strings."""
     return tuple(sorted((name, str(value)) for name, value in key))
 
@@ -347,7 +347,9 @@ def _read(name: str, callback: Callable[[], Reading]) -> list[tuple[float, Key]]
         reading = callback()
         if isinstance(reading, int | float):
             return [(reading, ())]
-        pairs = [(value, canonical(tuple(labels.items()))) for value, labels in islice(reading, READINGS_MAX + 1)]
+        pairs = [
+            (value, normalize_labels(tuple(labels.items()))) for value, labels in islice(reading, READINGS_MAX + 1)
+        ]
     except Exception as error:  # noqa: BLE001 - one broken gauge must not take the others from the operator
         _log.warning("gauge failed", metric=name, error=repr(error))
         return []

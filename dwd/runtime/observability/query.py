@@ -88,7 +88,7 @@ class Matcher:
         if self.match in {Match.PATTERN, Match.NOT_PATTERN}:
             _compile_matcher(self.value)
 
-    def holds(self, value: str) -> bool:
+    def matches(self, value: str) -> bool:
         if self.match in {Match.EQUAL, Match.NOT_EQUAL}:
             return (value == self.value) is (self.match is Match.EQUAL)
         return bool(_compile_matcher(self.value)(value)) is (self.match is Match.PATTERN)

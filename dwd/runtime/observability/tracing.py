@@ -69,16 +69,16 @@ class Span:
         if error is not None:
             self.error = error.code if isinstance(error, DwError) else type(error).__name__
 
-    def child(self, name: str, **attributes: Attribute) -> Span | None:
+    def start_child(self, name: str, **attributes: Attribute) -> Span | None:
         """Starts a child span, or returns None if the trace is full or closed."""
-        if not self.trace.admits():
+        if not self.trace.admit_span():
             return None
         self.children.append(child := Span(self.trace, name, attributes))
         return child
 
-    def adopt(self, encoded: bytes, *, node: int = 0) -> None:
+    def attach_remote_spans(self, encoded: bytes, *, node: int = 0) -> None:
         """Attaches spans encoded by another process's `Recording` as children of this span."""
-        if encoded and len(encoded) <= RETURNED_BYTES_MAX and self.trace.admits():
+        if encoded and len(encoded) <= RETURNED_BYTES_MAX and self.trace.admit_span():
             self.children.append(Returned(node, encoded))
 
 
@@ -93,7 +93,7 @@ class Trace:
         """The number of spans requested, including those dropped beyond SPANS_MAX."""
         self.is_open = True
 
-    def admits(self) -> bool:
+    def admit_span(self) -> bool:
         """Counts one more span and says whether it may be recorded."""
         self.spans += self.is_open
         return self.is_open and self.spans <= SPANS_MAX
@@ -113,31 +113,31 @@ class Recording(Span):
         super().end(error)
 
     def encode(self) -> bytes:
-        """Returns the spans for `Span.adopt`, once the recording has ended."""
+        """Returns the spans for `Span.attach_remote_spans`, once the recording has ended."""
         return json.dumps(_pack_span(self, self.began, self.ended or self.began), separators=(",", ":")).encode()
 
 
 def span(name: str, **attributes: Attribute) -> AbstractContextManager[Span | None]:
     """Times a `with` block. `name` is "package.step". Attributes hold no secrets and no keys of objects."""
     parent = _current.get()
-    return _OFF if parent is None else parent.child(name, **attributes) or _OFF
+    return _OFF if parent is None else parent.start_child(name, **attributes) or _OFF
 
 
 def begin(name: str, **attributes: Attribute) -> Span | None:
     """Begins a span that its caller ends, for work that no `with` block surrounds."""
     parent = _current.get()
-    return None if parent is None else parent.child(name, **attributes)
+    return None if parent is None else parent.start_child(name, **attributes)
 
 
-def recording(clock: Clock, name: str, *, wanted: bool) -> AbstractContextManager[Recording | None]:
+def record_for_caller(clock: Clock, name: str, *, wanted: bool) -> AbstractContextManager[Recording | None]:
     """Records a `with` block for a remote caller's trace, if `wanted` is set."""
     return Recording(clock, name) if wanted else _OFF
 
 
 @contextmanager
-def shared(name: str, parents: Iterable[Span | None]) -> Iterator[None]:
+def record_shared_span(name: str, parents: Iterable[Span | None]) -> Iterator[None]:
     """Records a `with` block once, and shows it in the traces of all requests that wait for it."""
-    waiting = [parent for parent in parents if parent is not None and parent.trace.admits()]
+    waiting = [parent for parent in parents if parent is not None and parent.trace.admit_span()]
     if not waiting:
         yield
         return
@@ -147,8 +147,8 @@ def shared(name: str, parents: Iterable[Span | None]) -> Iterator[None]:
         yield
 
 
-def took(name: str, microseconds: int, **attributes: Attribute) -> bytes:
-    """Encodes a span for `Span.adopt`, for a peer that reported only a duration."""
+def encode_duration_span(name: str, microseconds: int, **attributes: Attribute) -> bytes:
+    """Encodes a span for `Span.attach_remote_spans`, for a peer that reported only a duration."""
     return json.dumps([name, 0, microseconds, "", attributes, []]).encode()
 
 

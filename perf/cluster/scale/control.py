@@ -14,7 +14,7 @@ from dataclasses import replace
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.base.units import KIB, MIB
 from dwd.meta.core.control.queries import GetTopology
-from dwd.meta.core.membership import LeaderView, next_step, outstanding, wanted
+from dwd.meta.core.membership import LeaderView, compute_target_members, list_pending_changes, next_step
 from dwd.meta.freshness import FRESHNESS_SECONDS
 from dwd.raft.core.configuration_codec import decode_configuration, encode_configuration
 from dwd.raft.core.messages import Message
@@ -110,8 +110,8 @@ def _weigh(fleet: Fleet) -> Figures:
     )
 
     def look() -> None:
-        aim = wanted(topology, CONTROL_GROUP, members)
+        aim = compute_target_members(topology, CONTROL_GROUP, members)
         assert next_step(aim, seen) is None
-        assert not outstanding(aim, members)
+        assert not list_pending_changes(aim, members)
 
     return {MEMBERS: 1_000 * timed(look)[1], READING: 1_000 * reading, MEMORY: held / MIB}

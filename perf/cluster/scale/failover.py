@@ -62,7 +62,7 @@ async def _fail_over(directory: Path, led: Mapping[GroupId, Configuration], *, n
     for node in sorted({member.node for members in led.values() for member in members.members}):
         endpoint = network.endpoints[node] = Endpoint(node=node, life=Life(f"n{node}"), context=copy_context())
         endpoint.context.run(LIFE.set, endpoint.life)
-        own = {group: members for group, members in led.items() if members.on_node(node)}
+        own = {group: members for group, members in led.items() if members.find_on_node(node)}
         hosts[node] = await loop.create_task(_start(directory, network, endpoint, own), context=endpoint.context)
     await _until(lambda: all(hosts[DYING].leads(group) and hosts[DYING].hibernates(group) for group in led))
     network.endpoints[DYING].life.over = True

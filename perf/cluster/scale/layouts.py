@@ -21,7 +21,7 @@ def measure(fleet: Fleet) -> Figures:
     after, seconds = planned(devices, before)
     held = before.slots_held(LOAD.profile.fragments).values()
     movement = Movement(before, after, [LOAD])
-    survived = Movement(None, before, [LOAD]).survival(LOAD.profile).after
+    survived = Movement(None, before, [LOAD]).compute_survival(LOAD.profile).after
     return {
         FULLEST: 100 * (max(held) * len(held) / sum(held) - 1),
         NODES_LOST: survived.nodes,

@@ -16,7 +16,7 @@ from dwd.base.units import DAY_SECONDS, MIB
 from dwd.cluster.sharding.core.balancer import REST_WINDOWS, ShardBalancer, Situation
 from dwd.cluster.sharding.core.budget import ChangeBudget
 from dwd.cluster.sharding.core.decisions import Action, Decision
-from dwd.cluster.sharding.core.facts import Load, ShardFacts, combined
+from dwd.cluster.sharding.core.facts import Load, ShardFacts, combine_shard_reports
 from dwd.cluster.sharding.core.rules import rules_of
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Domain
@@ -66,7 +66,7 @@ def measure(fleet: Fleet) -> Figures:
 
 def _facts(fleet: Fleet) -> dict[GroupId, ShardFacts]:
     rng, made = SeededRng(2), {}
-    for shard in combined(fleet.ranges, ()):
+    for shard in combine_shard_reports(fleet.ranges, ()):
         members, reads = fleet.shards[shard.group], rng.uniform(0, READS_MAX)
         made[shard.group] = replace(
             shard,
@@ -95,7 +95,7 @@ def _steer(topology: Topology, shards: dict[GroupId, ShardFacts]) -> tuple[int, 
             assert decision.action is Action.MOVE, decision
             source, target = (nodes[decision.arguments[end]] for end in ("from", "to"))
             shards[decision.shard] = _moved(shards[decision.shard], source, target)
-            ledger = ledger.charged(decision.keys, now_ms, begins_gap=decision.keeps_gap)
+            ledger = ledger.with_charge(decision.keys, now_ms, begins_gap=decision.keeps_gap)
             last = window
             taken.append(seconds)
     return len(taken), last * rules.window_seconds / 60, statistics.median(taken)
@@ -103,7 +103,7 @@ def _steer(topology: Topology, shards: dict[GroupId, ShardFacts]) -> tuple[int, 
 
 def _window(steering: ShardBalancer, seen: Situation) -> tuple[Decision, ...]:
     steering.observe(seen)
-    steering.keys_wanted(seen)
+    steering.list_split_candidates(seen)
     return steering.decide(seen, {})
 
 

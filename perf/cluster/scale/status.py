@@ -130,4 +130,4 @@ def _put_together(fleet: Fleet, heard: dict[NodeId, pb.NodeStatusReply]) -> byte
 
 def _draw(reply: bytes) -> None:
     console = Console(file=io.StringIO(), width=COLUMNS, force_terminal=True)
-    console.print(status_page.for_people(pb.ClusterStatusReply.FromString(reply), width=COLUMNS))
+    console.print(status_page.render_status_page(pb.ClusterStatusReply.FromString(reply), width=COLUMNS))

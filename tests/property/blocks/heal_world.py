@@ -141,7 +141,7 @@ class World:
         return device
 
     def relayout(self) -> None:
-        views = [v for v in self.shared.views.values() if v.placed]
+        views = [v for v in self.shared.views.values() if v.is_placeable]
         devices = [
             LayoutDevice(device=v.device, node=v.node, weight=v.weight) for v in sorted(views, key=lambda v: v.device)
         ]
@@ -192,7 +192,7 @@ class World:
         owner = Owner(bucket="b", key=key)
         encoded = encode_block(block, parse_scheme(PROFILE), DATA, layout, owner)
         fragments = self.fragments()
-        for index, device in enumerate(layout.places(block, encoded.profile.fragments)):
+        for index, device in enumerate(layout.assigned_devices(block, encoded.profile.fragments)):
             await fragments.put(
                 PutFragment(
                     device=device,
@@ -329,7 +329,7 @@ class World:
         """Every live block has all its fragments where the newest layout wants them."""
         newest = self.shared.layouts[-1]
         for row in self.rows.values():
-            wanted = newest.places(row.block, parse_scheme(row.profile).fragments)
+            wanted = newest.assigned_devices(row.block, parse_scheme(row.profile).fragments)
             if row.layout_epoch != newest.epoch or row.needs_repair:
                 return False
             for index, device in enumerate(wanted):

@@ -18,7 +18,7 @@ from dwd.base.ids import DeviceId, NodeId
 from dwd.base.policy import Policy
 from dwd.blocks import latency
 from dwd.blocks.devices.fragments import PutFragment
-from dwd.blocks.placement.core.choice import shortfall, stand_ins
+from dwd.blocks.placement.core.choice import describe_shortfall, list_equivalent_profiles
 from dwd.blocks.placement.core.domains import domains_of
 from dwd.blocks.placement.core.profiles import Profile, parse_profile, parse_scheme
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
@@ -159,7 +159,7 @@ def check_stored(
     if not allow_fallback:
         assert scheme.parity >= promised, "nothing weaker where nobody allowed it"
     if survived < promised:
-        assert stored.not_as_wanted, "less than promised is said in the row"
+        assert stored.lacks_target_redundancy, "less than promised is said in the row"
 
 
 def falls_with_a_node(scheme: Profile, nodes: int, well: int) -> bool:
@@ -176,7 +176,7 @@ def check_refused(topology: MemoryTopology, states: Mapping[DeviceId, State], er
     if State.BUSY not in states.values():
         nodes = {view.node for view in topology.views.values()}
         assert all(
-            shortfall(one, well) or falls_with_a_node(one, len(nodes), well.nodes)
-            for one in (profile, *stand_ins(profile))
+            describe_shortfall(one, well) or falls_with_a_node(one, len(nodes), well.nodes)
+            for one in (profile, *list_equivalent_profiles(profile))
         ), error
     assert (State.FULL in states.values()) or not isinstance(error, NoSpace)

@@ -87,7 +87,7 @@ def change_weights(world: World) -> None:
     device = world.random.choice(sorted(world.shared.views))
     view = world.shared.views[device]
     if view.health is not DeviceHealth.LOST:
-        writable = not view.writable if sum(v.placed for v in world.shared.views.values()) > 4 else True
+        writable = not view.writable if sum(v.is_placeable for v in world.shared.views.values()) > 4 else True
         world.shared.views[device] = _with(view, weight=world.random.choice((5, 10, 20)), writable=writable)
         world.relayout()
 

@@ -295,4 +295,4 @@ def test_fragments_double_up_when_there_are_fewer_devices() -> None:
     layout = plan_layout(cluster(3), epoch=EPOCH, partitions=64)
     block = BlockId(bytes(8) + b"\xff\xff" + bytes(6))
     assert layout.partition_of(block) == 63
-    assert sorted(Counter(layout.places(block, 6)).values()) == [2, 2, 2]
+    assert sorted(Counter(layout.assigned_devices(block, 6)).values()) == [2, 2, 2]

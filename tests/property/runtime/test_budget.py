@@ -115,27 +115,27 @@ async def run(steps: list[tuple[str, object, int]]) -> None:
     async with asyncio.TaskGroup() as group:
         for what, first, second in steps:
             if what == "ask":
-                taking = budget.take(second, deadline=budget.soon(60.0), line=first)
+                taking = budget.take(second, deadline=budget.deadline_after(60.0), line=first)
                 model.waiting.append(Asked(None if first is None else str(first), second, group.create_task(taking)))
             else:
                 await step(model, what, int(str(first)), second)
             await model.settle()
         for asked in [*model.holding, *model.lent]:
-            asked.task.result().give()
-            asked.task.result().give()
+            asked.task.result().release()
+            asked.task.result().release()
         model.holding.clear()
         model.lent.clear()
         while model.waiting:
             await model.settle()
             for asked in model.holding:
-                asked.task.result().give()
+                asked.task.result().release()
             model.holding.clear()
     assert (budget.used, budget.lent, budget.waiting) == (0, 0, 0)
 
 
 async def step(model: Model, what: str, first: int, second: int) -> None:
     if what == "give" and model.holding:
-        model.holding.pop(first % len(model.holding)).task.result().give()
+        model.holding.pop(first % len(model.holding)).task.result().release()
     elif what == "lend" and model.holding:
         asked = model.holding[first % len(model.holding)]
         before = model.budget.lent
@@ -146,12 +146,12 @@ async def step(model: Model, what: str, first: int, second: int) -> None:
     elif what == "cancel" and model.waiting:
         await cancelled(model, first)
     elif what == "cancel as it is granted" and model.waiting and model.holding:
-        model.holding.pop(second % len(model.holding)).task.result().give()
+        model.holding.pop(second % len(model.holding)).task.result().release()
         await cancelled(model, first)
 
     elif what == "grant as it is cancelled" and model.waiting and model.holding:
         model.waiting[first % len(model.waiting)].task.cancel()
-        model.holding.pop(second % len(model.holding)).task.result().give()
+        model.holding.pop(second % len(model.holding)).task.result().release()
         await cancelled(model, first)
 
 

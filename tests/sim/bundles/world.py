@@ -235,7 +235,7 @@ class _World:
             if b"".join([piece async for piece in opened.chunks()]) != self._bodies[opened.info.etag][first:]:
                 self._report.fail("contents", f"{key} has other bytes from {first} on")
         except Corrupt as error:
-            if site.rows("SELECT 1 FROM objects WHERE key = ? AND changed = ?", key.encode(), opened.seen):
+            if site.rows("SELECT 1 FROM objects WHERE key = ? AND changed = ?", key.encode(), opened.changed_index):
                 self._report.fail("contents", f"{key} cannot be read: {error.code}")
         return opened.info.etag
 

@@ -16,7 +16,7 @@ from dwd.net.keys.access_keys import AccessKey, encrypt_secret
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.names import version_name
 from dwd.objects.values import CompletedPart, ObjectHeaders
-from dwd.regions.conflicts.inbox import id_of
+from dwd.regions.conflicts.inbox import format_conflict_id
 from tests.sim.regions.decisions import open_cases
 from tests.sim.regions.history import History, versions_of
 from tests.sim.regions.site import BLOCK_BYTES, INLINE_BYTES, Site
@@ -107,7 +107,7 @@ class Clients:
         for case in (await open_cases(site, bucket))[:1]:
             keep = pick(self._rng, [Keep.CURRENT, Keep.LOSER, Keep.BOTH])
             if keep is Keep.BOTH:
-                await case.keep_both(f".{id_of(case.record.loser.dot)}", deadline=site.soon())
+                await case.keep_both(f".{format_conflict_id(case.record.loser.dot)}", deadline=site.soon())
             else:
                 await case.keep_one(keep, deadline=site.soon())
 

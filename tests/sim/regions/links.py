@@ -11,8 +11,8 @@ from typing import Any
 
 from dwd.base.errors import DwError, InvariantViolation, Unavailable
 from dwd.base.regions import Federation, Region
-from dwd.meta.codec import answer_of, decode_value, encode_value
-from dwd.regions.membership.admission import admitted
+from dwd.meta.codec import decode_value, encode_value, reply_type_of
+from dwd.regions.membership.admission import require_admitted
 from dwd.regions.membership.ports import A, Ask, R
 from dwd.regions.replication.messages import Offer, OfferPiece
 from tests.sim.regions.report import Report
@@ -84,7 +84,7 @@ class SimLinks:
         answer = await answers.get()
         if isinstance(answer, DwError):
             raise answer
-        found: A = decode_value(answer_of(type(request)), answer)
+        found: A = decode_value(reply_type_of(type(request)), answer)
         return found
 
     async def _answer(self, caller: Region, request: Ask[Any]) -> bytes | DwError:
@@ -92,7 +92,9 @@ class SimLinks:
         if federation is None:
             return Unavailable("federation.none", "the region is in no federation yet")
         try:
-            sender = admitted(federation.charter.numbered(caller.number), caller.epoch, request.audience)
+            sender = require_admitted(
+                federation.charter.region_by_number(caller.number), caller.epoch, request.audience
+            )
             if isinstance(request, Offer | OfferPiece) and caller.epoch < sender.epoch:
                 self._wan.report.fail("fencing", f"{self._name} took objects of {caller.name} under an old epoch")
             return encode_value(await self._handlers[type(request)](sender, request))

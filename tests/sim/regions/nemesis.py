@@ -30,7 +30,7 @@ async def amend(site: Site, name: str, change: Callable[[Region], Region]) -> No
     """Has the site propose a change of the named region, which may find no majority."""
 
     def amended(charter: FederationConfig) -> FederationConfig:
-        return with_region(charter, change(charter.named(name)))
+        return with_region(charter, change(charter.region_by_name(name)))
 
     with suppress(Unavailable, DeadlineExceeded):
         await site.parts.paxos.change(amended, deadline=site.soon())

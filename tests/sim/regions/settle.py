@@ -17,7 +17,7 @@ from dwd.meta.core.shard.commands import Drain, ExpireAbandoned
 from dwd.meta.core.shard.replication.commands import SettleDebts
 from dwd.meta.core.shard.replication.rows import Debt, Slot
 from dwd.objects.core.names import version_name
-from dwd.objects.documents import keep_document
+from dwd.objects.documents import store_document
 from dwd.regions.replication.lag import backlogs
 from dwd.regions.replication.send_queues import PARKED_MS
 from tests.sim.regions.checkers import all_versions
@@ -68,7 +68,7 @@ async def _tend(site: Site) -> None:
                     USER, bucket, key, version=version_name(slot), hold=False, deadline=site.soon()
                 )
             except Busy:  # deletions that wait for a hold count as lag, so the bucket's RPO has to be given up
-                await keep_document(site.context, bucket, REPLICATION, b"", deadline=site.soon())
+                await store_document(site.context, bucket, REPLICATION, b"", deadline=site.soon())
     for row in site.meta.view.buckets():
         if row.state is not BucketState.ACTIVE:
             await site.meta.delete_bucket(row.name, begun_under=row.epoch, deadline=site.soon())
@@ -86,9 +86,7 @@ async def _under_way(sites: Sequence[Site]) -> str:
         if unready := site.regions.why_not_ready():
             return f"{unready}: {[one.last_error for one in site.workers.snapshot() if one.name == 'geo.rollback']}"
         if behind := await backlogs(site.meta, deadline=site.soon()):
-            return (
-                f"{site.name} owes {behind[0]}: {site.rows('SELECT reason FROM debts')} {site.parts.sender.troubles()}"
-            )
+            return f"{site.name} owes {behind[0]}: {site.rows('SELECT reason FROM debts')} {site.parts.sender.route_errors()}"
     if left := await undecided(storing[0]):
         return left
     return "" if before == [site.stamp for site in storing] else "the regions keep each other busy"

@@ -159,13 +159,13 @@ class Site:
         """Returns rows of all its shards, of one, or of control. What a shard has yet to trim is left out."""
 
         def read(reader: Reader) -> list[tuple[Any, ...]]:
-            if control or bounds.trimming_to(reader) is None:
+            if control or bounds.read_trim_bounds(reader) is None:
                 return list(reader.rows(statement, bindings))
-            own = ", ".join(f"{one} AS (SELECT * FROM main.{one} WHERE {bounds.own_rows(reader)})" for one in KEYED)
+            own = ", ".join(f"{one} AS (SELECT * FROM main.{one} WHERE {bounds.own_rows_sql(reader)})" for one in KEYED)
             return list(reader.rows(f"WITH {own} {statement}", bindings))
 
         groups = [CONTROL_GROUP] if control else self.shards if group is None else [group]
-        return [row for one in groups for row in self._databases.readers(one).inside(read)]
+        return [row for one in groups for row in self._databases.readers(one).run_in_transaction(read)]
 
     def apply(self, group: GroupId, command: Command) -> None:
         """Carries a command out at once, under a session of its own."""

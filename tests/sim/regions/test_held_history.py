@@ -44,7 +44,7 @@ def changing(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
         return receipt
 
     def watched(commands: ShardCommands, command: Any, at: At) -> Any:
-        return (apply if schema.is_kept(commands.shard.tx) else real)(commands, command, at)
+        return (apply if schema.is_supported(commands.shard.tx) else real)(commands, command, at)
 
     monkeypatch.setattr(ShardCommands, "apply", watched)
     monkeypatch.setattr(reshaping, "is_reshaped", lambda _seed: False)  # a split ends every hold

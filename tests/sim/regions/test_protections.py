@@ -57,7 +57,7 @@ class Operators:
     async def place(self, site: Site, bucket: str) -> None:
         bucket = pick(self._rng, [bucket, ""])
         hold = Hold(name=self._rng.token_bytes(4).hex(), data_class=DataClass.PHI, everywhere=not bucket)
-        await Classifier(site.context).place(bucket, hold)
+        await Classifier(site.context).place_hold(bucket, hold)
         self.begun.add(hold.name)
 
     async def enable(self, site: Site, _bucket: str) -> None:
@@ -79,8 +79,8 @@ class Operators:
 async def protections_of(site: Site) -> set[str]:
     """A bucket's hold counts only while the bucket has its class."""
     classifier = Classifier(site.context)
-    own = (one.holds for one in (await classifier.classified()).values() if one.labels)
-    holds = {one.name for some in (*own, (await classifier.for_all_buckets()).holds) for one in some}
+    own = (one.holds for one in (await classifier.read_classifications()).values() if one.labels)
+    holds = {one.name for some in (*own, (await classifier.read_cluster_rules()).holds) for one in some}
     return holds | {key for (key,) in site.rows("SELECT name FROM settings WHERE name LIKE 'compl%'", control=True)}
 
 

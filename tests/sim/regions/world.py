@@ -21,7 +21,7 @@ from dwd.meta.core.control.replication.federation_config import encode_charter
 from dwd.meta.core.shard.replication.conflict_commands import Keep
 from dwd.net.pki.authority import create_authority
 from dwd.objects.core.chunker import Chunker
-from dwd.objects.documents import keep_document
+from dwd.objects.documents import store_document
 from dwd.objects.notifications.webhook import HttpPoster
 from dwd.regions.replication.anti_entropy import AntiEntropy
 from dwd.runtime.worker import Progress
@@ -122,7 +122,9 @@ class _World:
             settings = Replication(strategy=self._strategy)
             if bucket == LOCKED and self._guarded:
                 settings = Replication(rpo_seconds=RPO_SECONDS, rpo_guard=RpoGuard.REFUSE)
-            await keep_document(first.context, bucket, REPLICATION, encode_replication(settings), deadline=first.soon())
+            await store_document(
+                first.context, bucket, REPLICATION, encode_replication(settings), deadline=first.soon()
+            )
         charter = encode_charter(FederationConfig(identity=first.region.cluster, revision=1, regions=all_regions()))
         for site in self.sites:
             await site.parts.paxos.learn(charter, deadline=site.soon())

@@ -137,5 +137,5 @@ class RelayWorld(World):
         if large and len(fed) > len(status.configuration.voters()) + FAN_OUT:
             self.watch.report("relays", f"all is healed, and the leader feeds {len(fed) - 1} members itself")
         for row in leader.client.view.topology().nodes:
-            if row.liveness is not Liveness.UP and status.configuration.on_node(row.node) is not None:
+            if row.liveness is not Liveness.UP and status.configuration.find_on_node(row.node) is not None:
                 self.watch.report("liveness", f"all is healed, and node {row.node} counts as down")

@@ -68,7 +68,7 @@ class SimRoutes(Routes):
         super().__init__(endpoint.node, nobody, directory, members=direct.keys, clock=VirtualClock())
         self.channels: Any = self
         self.leads_to = self.address
-        self.silence = SilenceDetector(partial(self.suspect, suddenly=True))
+        self.silence = SilenceDetector(partial(self.schedule_probe, suddenly=True))
         self._connections: dict[NodeId, Connection] = {}
 
     def to(self, node: NodeId) -> Connection:
@@ -111,7 +111,7 @@ class SimRoutes(Routes):
         except TimeoutError:
             raise DeadlineExceeded("sim.deadline", "no echo") from None
         if request.suspected:
-            self.network.routes[path[-1].node].suspect(self.endpoint.node, suddenly=True, tells=False)
+            self.network.routes[path[-1].node].schedule_probe(self.endpoint.node, suddenly=True, tells=False)
 
     async def _still_answers(self, node: NodeId, *_: object) -> bool:
         return self.passes(self.path(self.address(node)), large=True)
@@ -144,7 +144,7 @@ class Connection:
         began = loop.time()
         while not self.carries(large=large):
             if loop.time() - began >= links.LOOK_SECONDS * links.SILENT_LOOKS:
-                self._routes.suspect(self._way.node, suddenly=False)
+                self._routes.schedule_probe(self._way.node, suddenly=False)
             if self.is_broken or loop.time() - began >= SILENT_SECONDS:
                 raise unanswered(mutation, "the connection stalled")
             await asyncio.sleep(LOOK_SECONDS)
@@ -190,7 +190,7 @@ class RoutedNetwork(Network):
         if connection.carries(large=any(isinstance(one, Append) and one.entries for one in parcels)):
             super().send(source, target, group, parcels)
         elif connection.is_broken:
-            routes.suspect(target, suddenly=False)
+            routes.schedule_probe(target, suddenly=False)
             self.loop.call_soon(source.listening().broken, target)
 
     def _deliver(self, endpoint: Endpoint, source: NodeId, group: GroupId, parcels: Sequence[Parcel]) -> None:
@@ -207,7 +207,7 @@ class RoutedNetwork(Network):
             return await super().call(source, target, work, **how)
         connection, mutation = self.routes[source.node].to(target), how.get("mutation", True)
         if connection.is_broken:
-            self.routes[source.node].suspect(target, suddenly=False)
+            self.routes[source.node].schedule_probe(target, suddenly=False)
             await asyncio.sleep(self.delay())
             raise Unavailable("sim.unreachable", "there is no connection")
 

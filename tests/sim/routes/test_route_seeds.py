@@ -37,7 +37,7 @@ def table_of_a() -> SimRoutes:
 async def leave(routes: SimRoutes, links: Iterable[Link], *, missed: Iterable[NodeId], seconds: float) -> None:
     routes.network.barred = set(permutations(NODES, 2)) - set(links)
     for node in missed:
-        routes.suspect(node, suddenly=True, tells=False)
+        routes.schedule_probe(node, suddenly=True, tells=False)
     await asyncio.sleep(seconds)
 
 
@@ -55,7 +55,7 @@ def test_far_end_of_a_line_is_found_in_time(handshake_seconds, seconds, monkeypa
 def test_lost_nodes_are_looked_for_at_once_when_one_of_them_is_back() -> None:
     async def play() -> None:
         await leave(routes := table_of_a(), (), missed=(B, C), seconds=2.5)
-        routes.suspect(C, suddenly=False)
+        routes.schedule_probe(C, suddenly=False)
         await leave(routes, pairwise(NODES), missed=(B,), seconds=1)
         assert routes.detours() == {C: Route(via=B)}
 

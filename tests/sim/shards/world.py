@@ -88,7 +88,9 @@ class ShardWorld(World):
         self.watch.acknowledged(self._once.group_of(value), index, value)
 
     def astray(self, group: GroupId, present: Configuration) -> str | None:
-        todo = membership.outstanding(membership.wanted(self.chronicle.topology, group, present), present)
+        todo = membership.list_pending_changes(
+            membership.compute_target_members(self.chronicle.topology, group, present), present
+        )
         return f"in group {group} {todo}" if todo else None
 
     def unsettled(self) -> str | None:

@@ -9,8 +9,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from dwd.meta.core.shard.strong.rows import Decree, KeyVote
-from dwd.meta.core.shard.strong.votes import voted
-from dwd.regions.strong.core.decrees import Motion, amended
+from dwd.meta.core.shard.strong.votes import compute_next_vote
+from dwd.regions.strong.core.decrees import Motion, apply_proposal
 from tests.history.record import is_acknowledged
 from tests.sim.strong.run import run
 
@@ -18,12 +18,12 @@ SEEDS_MAX = 40
 
 
 def _faithless(vote: KeyVote, ballot: int, decree: Decree | None) -> KeyVote | None:
-    return voted(vote if decree is None else replace(vote, promised=0), ballot, decree)
+    return compute_next_vote(vote if decree is None else replace(vote, promised=0), ballot, decree)
 
 
 def _forgetful(decree: Decree, motion: Motion) -> Decree:
     others = tuple(one for one in decree.verdicts if one.draft != motion.draft)
-    return amended(
+    return apply_proposal(
         replace(decree, verdicts=others), replace(motion, withdrawn=motion.withdrawn and others == decree.verdicts)
     )
 

@@ -16,7 +16,7 @@ from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.rpc.client import RemoteFragments
 from dwd.blocks.rpc.server import FragmentServer
 from dwd.net.pki.authority import Authority, create_authority
-from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.rpc.bulk import dialer
 from dwd.net.rpc.bulk.listener import BulkListener
 from dwd.net.rpc.bulk.tickets import BulkMode
@@ -42,7 +42,7 @@ class Addresses:
 
 
 def credential_of(authority: Authority, node: NodeId) -> Credential:
-    made = request_certificate()
+    made = generate_key_and_csr()
     certificate = authority.sign_node(made.request, node, clock=SystemClock())
     return Credential(cluster_id=CLUSTER, authority=authority.certificate, certificate=certificate, key=made.key)
 

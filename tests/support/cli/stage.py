@@ -47,7 +47,7 @@ class Played:
 
 @cache
 def root() -> Any:
-    return tree.built(command_tree())
+    return tree.build_command_tree(command_tree())
 
 
 def verbs() -> dict[str, Any]:
@@ -64,7 +64,7 @@ def examples(verb: str) -> list[list[str]]:
     for example in page_of(verb, tree.find(root(), verb.split()).command).examples:
         line = example[example.index("dwctl ") :].removesuffix(')"' if example.startswith("eval") else "")
         words = list(takewhile(lambda word: word not in {"|", ">", ">>", "<", "&&"}, shlex.split(line)))
-        found.append(list(tree.spelled_out(words[1:])))
+        found.append(list(tree.insert_implied_verb(words[1:])))
     return found
 
 

@@ -9,7 +9,7 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from dwctl.dev.layout import DevFolder
-from dwctl.dev.tls import offer_tls
+from dwctl.dev.tls import ensure_s3_certificate
 from tests.integration.clients import client_at
 from tests.integration.harness import Cluster
 
@@ -50,7 +50,7 @@ def refusal(call: Callable[[], object]) -> str:
 
 
 def with_tls(make_cluster: MakeCluster, root: Path, nodes: int) -> Cluster:
-    offer_tls(DevFolder(root=root / "own"))
+    ensure_s3_certificate(DevFolder(root=root / "own"))
     cluster = make_cluster(nodes)
     cluster.dwctl("bucket", "create", "phi", "--encryption", "on").good()
     return cluster

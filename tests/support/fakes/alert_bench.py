@@ -22,7 +22,7 @@ from dwd.features.metrics.api.cluster import ClusterHistory
 from dwd.features.metrics.archive import Archive
 from dwd.features.metrics.local import LocalHistory
 from dwd.runtime.observability import metrics
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 from tests.support.fakes.manual_clock import ManualClock
 from tools.metrics import declared
 
@@ -45,7 +45,7 @@ class Bench:
         self.clock = clock = ManualClock()
         self.archive = Archive(directory / "history.sqlite", vfs="", on_evicted=lambda *_: None)
         self.local = LocalHistory(
-            self.archive, clock=clock, thread=_here, turns=in_turns, instruments=lambda: instruments
+            self.archive, clock=clock, thread=_here, turns=run_in_steps, instruments=lambda: instruments
         )
         nobody: Any = None
         history = ClusterHistory(self.local, node=NodeId(1), names=lambda: {NodeId(1): "n1"}, calls=nobody, clock=clock)
@@ -100,7 +100,7 @@ class Bench:
     async def _round(self, rules: Iterable[str]) -> None:
         draft = Draft(self._stored, self.clock.unix_ms())
         for result in await self._evaluator.evaluate([RULE[name] for name in rules]):
-            finish(states.follow(draft, result, self._open([result.rule.name])))
+            finish(states.update_states(draft, result, self._open([result.rule.name])))
         self._stored = draft.stored()
 
     def _open(self, rules: Iterable[str]) -> list[Alert]:

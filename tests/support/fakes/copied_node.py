@@ -27,7 +27,7 @@ from dwd.node.metadata_copy.restore import Restored, restore_metadata
 from dwd.node.metadata_copy.search import require_not_behind, require_nothing_to_restore
 from dwd.node.metadata_copy.worker import MetadataCopy
 from dwd.node.ports import Ports
-from dwd.node.setup.bootstrap import found_groups, propose_cluster
+from dwd.node.setup.bootstrap import create_initial_groups, propose_cluster
 from dwd.node.setup.initialise import initialise, load_bootstrap
 from dwd.raft.host.host import Host
 from dwd.raft.log.store import RaftLog, RaftLogOptions
@@ -115,7 +115,7 @@ class CopiedNode:
         stack.callback(self.meta.close)
         await self.host.start()
         if (first := load_bootstrap(self.paths, identity)) is not None:
-            await found_groups(self.host, identity, first, RNG)
+            await create_initial_groups(self.host, identity, first, RNG)
             place = {"addresses": NodeAddresses(grpc="", s3="", admin=""), "domain": context.domain}
             await propose_cluster(self.meta, identity, first, clock=CLOCK, paths=self.paths, **place)
         await until(lambda: all(map(self.host.leads, self.host.groups())))

@@ -37,7 +37,7 @@ class Places:
         there = self.at.get(address)
         if there is None or (node is not None and there.node != node) or self.loses(address):
             raise Unavailable("test.nobody", f"nobody answers at {address} within {seconds} s")
-        told = there.told(own)
+        told = there.handle_announcement(own)
         if node is None and there.node in self.poses:
             return GossipReply(answered=self.poses[there.node], heard=())
         return GossipReply(answered=told.answered, heard=self.lies.get(there.node, told.heard))
@@ -63,8 +63,8 @@ class Dweller:
         """Run at `address`, with what the last run wrote down."""
         self.leave()
         self.whereabouts = AddressTable(self.node, OsFiles(), self._file, self.clock)
-        self.whereabouts.hints.follow(self._committed)
-        self.whereabouts.listen_at(address)
+        self.whereabouts.hints.set_committed(self._committed)
+        self.whereabouts.set_own_address(address)
         self.address = address
         self._places.at[address] = self.whereabouts
         self.finder = Finder(self.whereabouts, self._places, seeds=self._seeds, has_leader=lambda: self.leader)

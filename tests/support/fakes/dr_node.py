@@ -47,7 +47,7 @@ class DrNode:
     async def ended(self, job: JobId) -> JobRow:
         """Returns the job once it is over, however it ended."""
         rows = [row async for row in self.parts.jobs.watch(job, deadline=self.parts.deadline(JOB_SECONDS))]
-        assert rows[-1].over, rows[-1]
+        assert rows[-1].is_finished, rows[-1]
         return rows[-1]
 
     async def run(self, kind: str, /, **arguments: str) -> JobRow:

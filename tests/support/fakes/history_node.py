@@ -61,7 +61,7 @@ class HistoryNode:
             await self.tick()
 
     async def ask(self, query: Query, span: Span = NOW) -> tuple[Series, ...]:
-        told = await self.local.tell("n1", [query], span, self.clock.unix_ms(), self.clock.monotonic() + 5)
+        told = await self.local.evaluate_partials("n1", [query], span, self.clock.unix_ms(), self.clock.monotonic() + 5)
         return finish(merge(query, told))
 
     async def values(self, query: Query, span: Span = NOW) -> list[float | None]:

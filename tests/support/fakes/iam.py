@@ -25,7 +25,7 @@ from dwd.api.admin.rpc.servicer import AdminServicer
 from dwd.api.s3.options import GatewayOptions
 from dwd.net.middleware.chain import Middleware
 from dwd.net.pki.peers import Peer, PeerKind
-from dwd.net.rpc.guard import calling
+from dwd.net.rpc.guard import bind_caller
 from dwd.objects.credentials import ControlCredentials
 from dwd.objects.iam.issuer import SessionIssuer
 from dwd.objects.values import Caller, ObjectHeaders
@@ -119,7 +119,7 @@ class World:
             (service,) = module.DESCRIPTOR.services_by_name.values()
             if method in service.methods_by_name:
                 request = getattr(module, service.methods_by_name[method].input_type.name)(**fields)
-                with calling(Peer(kind=PeerKind.OPERATOR, name="op", node_id=None, expires_unix_ms=0)):
+                with bind_caller(Peer(kind=PeerKind.OPERATOR, name="op", node_id=None, expires_unix_ms=0)):
                     return await getattr(servicer(self.context), method)(request, None)
         raise LookupError(method)
 

@@ -58,7 +58,7 @@ class Watched:
         self._filter = LockoutFilter(self, self._policy, self.clock)
         self.intrusion = IntrusionMiddleware(self._filter, self, b"the same in every run")
         self.intrusion.watching = True
-        self.intrusion.plug(self.middleware)
+        self.intrusion.install(self.middleware)
 
     def key(self, user: str, *, admin: bool = False, home: str = "") -> str:
         """Makes a key. With `home` its user works from there, and then two days pass."""
@@ -89,12 +89,12 @@ class Watched:
         round_ = Round(
             now_ms=now_ms, policy=self._policy, directory=self, lockouts=self.lockouts, allowances=self.allowances
         )
-        finish(self.judge.judge(round_, [self.intrusion.activity.take()]))
+        finish(self.judge.analyze(round_, [self.intrusion.activity.take()]))
         self.networks |= round_.learnt
         self.writes += len(round_.learnt) + len(self.lockouts.changes)
         self.lockouts.changes.clear()
-        self.findings += [one for one in round_.findings if self.judge.is_news(one, self.clock.monotonic())]
-        self._filter.follow(self._policy, self.lockouts.in_force(now_ms), self.allowances)
+        self.findings += [one for one in round_.findings if self.judge.should_record(one, self.clock.monotonic())]
+        self._filter.update(self._policy, self.lockouts.list_active(now_ms), self.allowances)
 
     def told(self) -> list[str]:
         return [f"{one.detector} {one.answer} {one.subject}" for one in self.findings]

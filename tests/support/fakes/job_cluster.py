@@ -161,7 +161,7 @@ class JobCluster:
     async def over(self, job: JobId, *, seconds: float = 3_600.0) -> JobRow:
         """The job once it is over. Raises TimeoutError."""
         async with asyncio.timeout(seconds):
-            while not self.job(job).over:  # noqa: ASYNC110 - virtual time: nothing is polled while nothing happens
+            while not self.job(job).is_finished:  # noqa: ASYNC110 - virtual time: nothing is polled while nothing happens
                 await asyncio.sleep(POLL_SECONDS)
         return self.job(job)
 

@@ -9,8 +9,8 @@ from typing import Any
 from dwd.base.errors import Unavailable
 from dwd.base.limits import MESSAGE_BYTES_MAX
 from dwd.base.regions import Federation, Region
-from dwd.meta.codec import answer_of, decode_value, encode_value
-from dwd.regions.membership.admission import admitted
+from dwd.meta.codec import decode_value, encode_value, reply_type_of
+from dwd.regions.membership.admission import require_admitted
 from dwd.regions.membership.ports import A, Ask, R
 
 
@@ -51,12 +51,12 @@ class MemoryLinks:
         lost = Unavailable("federation.unreachable", f"region {region.name} does not answer")
         if there is None or (here.own.name, region.name) in self._wires.cuts:
             raise lost
-        sender = admitted(there.charter.numbered(here.own.number), here.own.epoch, kind.audience)
+        sender = require_admitted(there.charter.region_by_number(here.own.number), here.own.epoch, kind.audience)
         encoded = encode_value(self._wires.meddle(here.own.name, region.name, request))
         assert len(encoded) <= MESSAGE_BYTES_MAX
         self._wires.carried.append((here.own.name, region.name, request))
         answer = await end._handlers[kind](sender, decode_value(kind, encoded))
         if (region.name, here.own.name) in self._wires.cuts:
             raise lost
-        found: A = decode_value(answer_of(kind), encode_value(answer))
+        found: A = decode_value(reply_type_of(kind), encode_value(answer))
         return found

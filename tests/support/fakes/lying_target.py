@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.base.errors import NoSpace, OutcomeUnknown
-from dwd.features.backup.repository.core.damage import missing
+from dwd.features.backup.repository.core.damage import make_missing_error
 from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, StoredFile
 
 
@@ -46,7 +46,7 @@ class LyingTarget:
     async def get(self, path, offset=0, length=FILE_BYTES_MAX):
         self.gets.append(path)
         if path not in self.stored:
-            raise missing(path)
+            raise make_missing_error(path)
         return self.stored[path][offset : offset + length]
 
     async def exists(self, path):

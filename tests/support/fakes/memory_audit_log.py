@@ -13,7 +13,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument, NotFound, Unavailable
 from dwd.base.formats.audit.events import AuditEvent, encode_event
 from dwd.base.formats.audit.merkle import Tree
-from dwd.base.formats.audit.records import GENESIS, Record, chained
+from dwd.base.formats.audit.records import GENESIS, Record, build_chained_record
 from dwd.base.formats.audit.roots import Root
 from dwd.base.ids import ClusterId, NodeId, stamp_of
 from dwd.features.audit.recording.core.queries import FormerKey, Head, Page, Query
@@ -47,7 +47,9 @@ class MemoryAuditLog:
         while self.quorum and self._spool:
             previous = self.records[-1].hash if self.records else GENESIS
             stamp = stamp_of(self._clock.unix_ms())
-            self.records.append(chained(len(self.records) + 1, stamp, NodeId(1), previous, self._spool.pop(0)))
+            self.records.append(
+                build_chained_record(len(self.records) + 1, stamp, NodeId(1), previous, self._spool.pop(0))
+            )
 
     async def record(self, act: AuditEvent | bytes) -> None:
         self._require_quorum()

@@ -44,7 +44,7 @@ class MemoryCatalogue:
         return sum(self.gc.pop(block, None) is not None for block in blocks)
 
     async def repair_page(self, group: GroupId, *, after: BlockId, limit: int, deadline: float) -> BlockPageAnswer:
-        return self._page(sorted(b for b in self.rows if b > after and self.rows[b].not_as_wanted), limit)
+        return self._page(sorted(b for b in self.rows if b > after and self.rows[b].lacks_target_redundancy), limit)
 
     async def block_page(
         self, group: GroupId, *, first: int, last: int, after: BlockId, limit: int, deadline: float

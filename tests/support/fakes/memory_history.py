@@ -74,11 +74,11 @@ class MemoryHistory:
                 standing = Chunk(start=ends[0] - STEP, step=STEP)
                 values = self._standing.get((query.metric, node), {})
                 standing.put(standing.start, {labels: {MEAN: value} for labels, value in values.items()})
-                finish(evaluation.take(standing))
+                finish(evaluation.add_chunk(standing))
             else:
                 for start in sorted(chunks):
-                    finish(evaluation.take(chunks[start]))
-            found.append(finish(evaluation.partial()))
+                    finish(evaluation.add_chunk(chunks[start]))
+            found.append(finish(evaluation.build_partial()))
         return found
 
     def _put(self, metric: str, node: str, ago: float, labels: dict[str, str], parts: dict[str, float]) -> None:

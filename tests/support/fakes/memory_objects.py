@@ -48,7 +48,7 @@ from dwd.objects.values import (
     Precondition,
     UploadInfo,
     UploadPage,
-    as_copied,
+    inherit_headers,
 )
 from tests.support.fakes.memory_rules import (
     MemoryReader,
@@ -331,7 +331,7 @@ class MemoryObjects:
         bucket: str,
         key: str,
         *,
-        headers: Callable[[ObjectHeaders], ObjectHeaders] = as_copied,
+        headers: Callable[[ObjectHeaders], ObjectHeaders] = inherit_headers,
         checksum: ChecksumKind | None = None,
         precondition: Precondition = ANY,
         encryption: Encryption | None = None,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 
 from dwd.base.work import finish
-from dwd.features.sql.core.pages import Cell, Row, page_of
+from dwd.features.sql.core.pages import Cell, Row, encode_page
 from dwd.features.sql.core.ranges import Ranges, time_value
 from dwd.features.sql.core.scans import Scan, decode_scan
 from dwd.features.sql.tables.system_tables import all_tables
@@ -27,7 +27,7 @@ class MemoryTables:
         ]
         for start in range(0, len(rows), self.page_rows):
             self.pages_given += 1
-            yield finish(page_of(rows[start : start + self.page_rows], scan.columns))
+            yield finish(encode_page(rows[start : start + self.page_rows], scan.columns))
 
     async def scan(self, request: bytes) -> AsyncIterator[bytes]:
         for page in self.pages(request):

@@ -116,7 +116,7 @@ class Group:
 
     def steps(self, work: Callable[[], object]) -> int:
         """What SQLite does for `work`, in steps of its machine: a cost that depends on no computer's speed."""
-        self.reader.inside(lambda _: None, index_min=LogIndex(0))
+        self.reader.run_in_transaction(lambda _: None, index_min=LogIndex(0))
         opened = self.reader._opened
         connections = [self.machine._connection, *([] if opened is None else [opened[1]])]
         done: list[int] = []

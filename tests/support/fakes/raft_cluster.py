@@ -200,7 +200,7 @@ def stand(host: Host, group: GroupId = GROUP) -> None:
     status = replica.core.status()
     other = next(voter.replica for voter in status.configuration.voters() if voter.replica != replica.id)
     replica.core.step(TimeoutNow(source=other, target=replica.id, term=status.term))
-    host._engine.stir(group)
+    host._engine.mark_ready(group)
 
 
 def _has_committed(host: Host, group: GroupId) -> bool:

@@ -103,14 +103,14 @@ class Site:
         view, shares = self.meta.view, await shard_config.shares_of(self.meta, SHARD, deadline=soon())
         known = view.federation()
         assert known is not None
-        wanted = {row.name: shard_config.wanted_share(view, known, row) for row in view.buckets()}
+        wanted = {row.name: shard_config.desired_replication(view, known, row) for row in view.buckets()}
         return shares.keys() == wanted.keys() and all(
             shard_config.is_as_wanted(one, wanted[name]) and not one.adopting for name, one in shares.items()
         )
 
     def rows(self, statement: str) -> list[tuple[Any, ...]]:
         """Rows of its shard."""
-        return self.meta._databases.readers(SHARD).inside(lambda reader: list(reader.rows(statement)))
+        return self.meta._databases.readers(SHARD).run_in_transaction(lambda reader: list(reader.rows(statement)))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -131,7 +131,7 @@ class World:
         limit = soon()
         while not await holds():
             assert not self.failures
-            assert CLOCK.monotonic() < limit, (what, [site.parts.sender.troubles() for site in self.sites])
+            assert CLOCK.monotonic() < limit, (what, [site.parts.sender.route_errors() for site in self.sites])
             await asyncio.sleep(0.02)
 
     async def converge(self) -> None:

@@ -15,7 +15,7 @@ from yarl import URL
 
 from dwd.api.rest.authentication import Authenticator
 from dwd.api.rest.blobs.table import ENDPOINTS
-from dwd.api.rest.description import description
+from dwd.api.rest.description import build_openapi_endpoint
 from dwd.api.rest.exchange import Endpoint
 from dwd.api.rest.options import RestOptions
 from dwd.api.rest.probes import probes
@@ -139,7 +139,7 @@ async def rest(
     endpoints = (*ENDPOINTS, *first, *more)
     server = RestServer(
         first,
-        AsyncMock(return_value=(*endpoints, description(endpoints, "1")), side_effect=on_load),
+        AsyncMock(return_value=(*endpoints, build_openapi_endpoint(endpoints, "1")), side_effect=on_load),
         store,
         Authenticator(tokens, CLOCK),
         CLOCK,

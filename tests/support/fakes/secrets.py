@@ -5,13 +5,13 @@ from __future__ import annotations
 from dwd.features.backup.repository.identities import Identity
 from dwd.net.keys.access_keys import new_access_key
 from dwd.net.keys.api_tokens import new_api_token
-from dwd.net.pki.credentials import request_certificate
+from dwd.net.pki.credentials import generate_key_and_csr
 from dwd.net.pki.tokens import PREFIX
 
 
 def planted_secrets() -> dict[str, tuple[str, str]]:
     """Returns, for each kind, a text and the part of it that is secret."""
-    key, token, access = request_certificate().key.decode(), new_api_token().word, "aZ" + new_access_key().secret[2:]
+    key, token, access = generate_key_and_csr().key.decode(), new_api_token().word, "aZ" + new_access_key().secret[2:]
     identity = Identity(secret=bytes(range(32)), pins=()).text()
     return {
         "private key": (key, key.splitlines()[1]),

@@ -15,7 +15,7 @@ from dwd.features.sql.core.statements import Limits, Statement
 from dwd.features.sql.guard.check import check
 from dwd.features.sql.worker import database
 from dwd.features.sql.worker.daemon import Daemon
-from dwd.features.sql.worker.failures import explained
+from dwd.features.sql.worker.failures import translate_failure
 from dwd.features.sql.worker.files.binding import bind_files
 from dwd.features.sql.worker.files.system import FoundFiles
 from dwd.features.sql.worker.query import Query
@@ -50,7 +50,7 @@ class InProcess:
                 self.columns = {name: str(kind) for name, kind, *_ in result.description}
                 return result.fetchall()
             except duckdb.Error as error:
-                raise self._failure or explained(error, Limits())[0] from error
+                raise self._failure or translate_failure(error, Limits())[0] from error
 
     def find(self, pattern: str) -> tuple[File, ...]:
         paths = sorted(fnmatch.filter(self._files, pattern))

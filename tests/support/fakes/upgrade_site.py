@@ -24,7 +24,7 @@ from dwd.features.upgrade.context import UpgradeContext
 from dwd.features.upgrade.core.canary import Served
 from dwd.features.upgrade.core.snapshot import ClusterSnapshot, GroupSnapshot, NodeSnapshot
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, Method, NodeUpgrade, PreflightResult, Upgrade, UpgradeSpec
-from dwd.features.upgrade.ports import Confirm, unconditionally
+from dwd.features.upgrade.ports import Confirm, confirm_always
 from dwd.features.upgrade.post_upgrade import PostUpgradeWorker
 from dwd.features.upgrade.roll import RollKind
 from dwd.features.upgrade.rollback import RollbackKind
@@ -143,10 +143,10 @@ class Site:
 
     @property
     def upgrade(self) -> Upgrade:
-        return self.store.known(self)[-1]
+        return self.store.read_cached_history(self)[-1]
 
     def passages(self) -> list[NodeUpgrade]:
-        return self.store.known_passages(self, self.upgrade.number)
+        return self.store.read_cached_node_upgrades(self, self.upgrade.number)
 
     def releases(self) -> set[str]:
         return {one.runs for one in self.machines.values()}
@@ -185,7 +185,7 @@ class Site:
     async def examine(self, node: NodeRow, release: Release) -> Fitness:
         return Fitness(series=self.series, faults=self._supervisor(node).faults)
 
-    async def switch(self, node: NodeRow, release: Release, confirm: Confirm = unconditionally) -> None:
+    async def switch(self, node: NodeRow, release: Release, confirm: Confirm = confirm_always) -> None:
         await confirm()
         machine, name = self._supervisor(node), node.name
         if str(release) == machine.lacks:

@@ -15,7 +15,7 @@ from dwd.features.drills.archive import Archive
 from dwd.features.drills.core.report import Report, Result
 from dwd.features.drills.core.spec import KIND, DrillSpec
 from dwd.features.drills.drill_run import DrillPlan, DrillRun
-from dwd.features.drills.escrow import borrow
+from dwd.features.drills.escrow import receive_identity
 from dwd.features.drills.injections import Injection, injections
 from dwd.features.drills.scratch import directory
 from dwd.meta.core.control.commands import SetNodeStanding
@@ -48,7 +48,7 @@ class Stage:
             await injections(drill.dr).put(drill.report.job, made, fence=drill.job.fence)
             await drill.job.control(SetNodeStanding(node=NodeId(2), standing=NodeStanding.DRAINING))
         if drill.spec.scenario == "key-loss":
-            self.secret = await borrow(drill)
+            self.secret = await receive_identity(drill)
         await drill.note("harm was done")
         self.began = True
         if self.hangs:
@@ -56,8 +56,8 @@ class Stage:
         if self.breaks:
             raise KeyError("a defect")
         drill.check("all is there", self.holds, "it looked")
-        drill.recovered("at once")
-        drill.lost(0 if drill.spec.live else 2_000, "by decree")
+        drill.record_rto("at once")
+        drill.record_rpo(0 if drill.spec.live else 2_000, "by decree")
 
     async def hanging(self) -> JobId:
         self.hangs = True
@@ -68,7 +68,7 @@ class Stage:
 
     async def report(self, job: JobId) -> Report:
         row = await self.node.ended(job)
-        report = await Archive(self.node.parts).named(job_name(job))
+        report = await Archive(self.node.parts).get_report(job_name(job))
         assert (row.state is JobState.DONE) == (report.result is Result.PASSED)
         assert await self.is_clean()
         return report

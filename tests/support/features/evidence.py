@@ -13,8 +13,8 @@ from dwd.base.units import DAY_MS
 from dwd.features.compliance.enforcement.core.history import CheckStatus, StatePeriod
 from dwd.features.compliance.reports.core.assessment import assessment_of, report_of
 from dwd.features.compliance.reports.core.report import Origin, Period, Report, Sample
-from dwd.features.compliance.reports.library import library
-from dwd.features.compliance.reports.package_writer import Member, member_of, packed
+from dwd.features.compliance.reports.library import load_control_library
+from dwd.features.compliance.reports.package_writer import Member, member_of, stream_zip_package
 
 GOLDEN = Path(__file__).parents[2] / "unit/features/audit/retention/testdata"
 KEY = Ed25519PrivateKey.from_private_bytes(bytes(32))
@@ -29,7 +29,7 @@ def pieces(members: Iterable[Member], key: Ed25519PrivateKey = KEY) -> AsyncGene
         for member in members:
             yield member
 
-    return packed(each(), {"by": "ann"}, sign, unix_ms=1_700_000_000_000)
+    return stream_zip_package(each(), {"by": "ann"}, sign, unix_ms=1_700_000_000_000)
 
 
 async def package(key: Ed25519PrivateKey = KEY) -> bytes:
@@ -52,7 +52,7 @@ def made(
     standings: Sequence[CheckStatus] = (),
 ) -> Report:
     """Every check that is not named was enforced throughout."""
-    now = assessment_of(library(), framework, text, standings)
+    now = assessment_of(load_control_library(), framework, text, standings)
     history = {**dict.fromkeys(CheckId, (days(0, 100),)), **spans}
     samples = {one.name: (Sample(unix_ms=START, text=text),) for one in now.evidence}
     origin = Origin(cluster="c0ffee", version="1", by=text, made_unix_ms=PERIOD.to_unix_ms)

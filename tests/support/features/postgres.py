@@ -53,13 +53,13 @@ class Client:
 
     def __init__(self) -> None:
         self.session, self.inbox = Session(DEFAULTS, {"europe/berlin": "Europe/Berlin"}), Inbox()
-        self.session.ready()
+        self.session.encode_ready()
         self.statements: list[Statement] = []
         self.open: dict[Run, Iterator[Part]] = {}
 
     def raw(self, *messages: bytes) -> bytes:
         self.inbox.add(b"".join(messages))
-        frames = iter(lambda: self.inbox.frame(MESSAGE_BYTES_MAX), None)
+        frames = iter(lambda: self.inbox.take_frame(MESSAGE_BYTES_MAX), None)
         return b"".join(data for frame in frames for data in self._follow(self.session.receive(frame)))
 
     def __call__(self, *messages: bytes | str) -> str:

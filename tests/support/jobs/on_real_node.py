@@ -34,9 +34,9 @@ def kill_at_each_change(patch: pytest.MonkeyPatch, node: DrNode, kind: str) -> s
     async def kill_once(change: object, when: str) -> None:
         if running := _RUNNING.get():
             job, task = running
-            if not job.lost and (place := (job.id, job.step, change, when)) not in kills:
+            if not job.lost_reason and (place := (job.id, job.step, change, when)) not in kills:
                 kills.add(place)
-                job.lose("was killed")
+                job.mark_lease_lost("was killed")
                 task.cancel()
                 await asyncio.Event().wait()
 

@@ -15,7 +15,7 @@ from dwd.net.keys.keyring import Keyring, new_keyring
 from dwd.net.keys.node_encryption import new_key_pair
 from dwd.net.pki import identity as identities
 from dwd.net.pki.authority import Authority, create_authority, encrypt_authority_key
-from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.pki.identity import Identity
 from dwd.net.pki.trust import authority_name
 from dwd.node.identity.certificate import NodeCertificate
@@ -96,7 +96,7 @@ class World:
 @pytest.fixture
 def world(tmp_path: Path) -> World:
     clock, server, channels = ManualClock(), Shown(), Shown()
-    authority, ring, request = create_authority(CLUSTER, clock=clock), new_keyring(), request_certificate()
+    authority, ring, request = create_authority(CLUSTER, clock=clock), new_keyring(), generate_key_and_csr()
     identity = Identity(
         node_id=NodeId(1),
         node_name="n1",

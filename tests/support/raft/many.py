@@ -101,7 +101,7 @@ class Many:
         node = self.nodes[replica]
         while node.has_effects():
             effects = node.take_effects()
-            node.persisted(effects.write)
+            node.report_persisted(effects.write)
             self._queue += effects.messages_now + effects.messages_durable
             self._note(replica, effects)
             if effects.committed:

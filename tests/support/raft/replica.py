@@ -139,7 +139,7 @@ class Shell:
             if effects.offer is not None:
                 self.offer = effects.offer
             for fetch in effects.fetches:
-                self.node.fetched(fetch.target, self.disk.read(fetch.first, fetch.last))
+                self.node.supply_entries(fetch.target, self.disk.read(fetch.first, fetch.last))
 
     def persist(self) -> bool:
         """Make the oldest queued effects durable, and what follows from that. Whether there were any."""
@@ -156,7 +156,7 @@ class Shell:
                 self.machine = self.disk.machine = self.fetched.pop(effects.snapshot.index)
             self.before_last_write = None
         self.disk.write(effects)
-        self.node.persisted(effects.write)
+        self.node.report_persisted(effects.write)
         for message in effects.messages_durable:
             self.send(message)
         self.to_apply.extend(effects.committed)
@@ -181,7 +181,7 @@ class Shell:
         self.disk.machine = self.machine
         if compact and self.machine.position.index > self.disk.base.index:
             self.disk.compact(self.machine.position)
-            self.node.compacted(self.machine.position)
+            self.node.report_compacted(self.machine.position)
             self.before_last_write = None
 
     def fetch_offer(self, source: Shell | None) -> None:
@@ -190,8 +190,8 @@ class Shell:
         if offer is None:
             return
         if source is None or source.machine.position.index < offer.snapshot.index:
-            self.node.snapshot_abandoned()
+            self.node.abandon_snapshot()
             return
         assert not source.disk.witness
         self.fetched[source.machine.position.index] = source.machine
-        self.node.snapshot_fetched(source.machine.position)
+        self.node.report_snapshot_fetched(source.machine.position)

@@ -87,7 +87,7 @@ class Single:
             taken = self.node.take_effects()
             self.effects.append(taken)
             self.sent += taken.messages_now
-            self.node.persisted(taken.write)
+            self.node.report_persisted(taken.write)
             self.sent += taken.messages_durable
             if taken.committed:
                 self.node.applied(taken.committed[-1].index)

@@ -49,7 +49,7 @@ def charter(site: Site) -> FederationConfig:
 
 
 def own(site: Site) -> Region:
-    return charter(site).numbered(site.region.number)
+    return charter(site).region_by_number(site.region.number)
 
 
 def hold_objects(world: World, *sources: str) -> None:
@@ -63,7 +63,7 @@ def hold_objects(world: World, *sources: str) -> None:
 
 def label(text: str) -> Callable[[FederationConfig], FederationConfig]:
     def amend(charter: FederationConfig) -> FederationConfig:
-        eu = charter.named("eu")
+        eu = charter.region_by_name("eu")
         return with_region(charter, replace(eu, labels=tuple(sorted({*eu.labels, text}))))
 
     return amend

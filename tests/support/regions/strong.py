@@ -29,13 +29,16 @@ async def make_strong(world: World) -> None:
     await configure(world.sites[0], consistency="strong", survive_region=True)
     await until(
         lambda: all(
-            (pact := site.meta.view.pact(BUCKET)) and pact.state is PactState.ACTIVE for site in world.sites[:2]
+            (pact := site.meta.view.strong_config(BUCKET)) and pact.state is PactState.ACTIVE
+            for site in world.sites[:2]
         )
     )
 
 
 async def declare(site: Site, name: str, state: RegionState) -> None:
-    await site.parts.paxos.change(lambda was: with_region(was, replace(was.named(name), state=state)), deadline=soon())
+    await site.parts.paxos.change(
+        lambda was: with_region(was, replace(was.region_by_name(name), state=state)), deadline=soon()
+    )
 
 
 def lose(world: World, kind: type) -> None:

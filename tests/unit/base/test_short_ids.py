@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.base.short_ids import LISTED_MAX, chosen_id
+from dwd.base.short_ids import LISTED_MAX, resolve_id_prefix
 
 KNOWN = {"5f0c1d2e3b4a5968": "n1", "5f0c1d2e00000000": "n2", "a900000000000001": "n3"}
 
 
 def chosen(wanted: str) -> str:
-    return chosen_id(wanted, KNOWN, what="node", see="dwctl node list")
+    return resolve_id_prefix(wanted, KNOWN, what="node", see="dwctl node list")
 
 
 @pytest.mark.parametrize("wanted", ["a900000000000001", "a9000000", "a900", "A900", " a900 "])
@@ -26,7 +26,7 @@ def test_those_that_begin_alike_are_listed_when_several_do() -> None:
     assert "5f0c1d2e00000000 (n2), 5f0c1d2e3b4a5968 (n1)" in refused.value.message
     many = {f"ab{number:014x}": "" for number in range(20)}
     with pytest.raises(InvalidArgument, match=f"and {20 - LISTED_MAX} more"):
-        chosen_id("ab00", many, what="device", see="dwctl device list")
+        resolve_id_prefix("ab00", many, what="device", see="dwctl device list")
 
 
 @pytest.mark.parametrize("wanted", ["", "b", "5f0c1d2e3b4a59680", "n1"])

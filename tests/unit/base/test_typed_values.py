@@ -10,7 +10,7 @@ import pytest
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import InvalidArgument
 from dwd.base.instants import parse_since, parse_time
-from dwd.base.job_arguments import normalized, with_plain_values
+from dwd.base.job_arguments import normalize_arguments, normalize_values
 from dwd.base.quantities import parse_bytes, parse_duration, parse_rate
 from dwd.base.units import DAY_MS, GIB, HOUR_MS, MIB, TIB
 from dwd.node.config.load import load
@@ -77,10 +77,10 @@ def test_setting_is_stored_as_earlier_releases_read_it(name: str, text: str, sto
 
 def test_job_keeps_its_arguments_as_earlier_releases_read_them() -> None:
     drill = {"rto": "1h30m", "rpo": "60s", "at": "2h ago", "repo": "1w"}
-    assert normalized("drill.run", drill, NOW) == drill | {"rto": "90m", "at": "2026-03-01T20:00:00.000Z"}
+    assert normalize_arguments("drill.run", drill, NOW) == drill | {"rto": "90m", "at": "2026-03-01T20:00:00.000Z"}
     mirror = {"rate": "1M/s", "outward": "True"}
-    assert normalized("bucket.mirror", mirror, NOW) == {"rate": str(MIB), "outward": "yes"}
-    assert with_plain_values("bucket.mirror", mirror, NOW)["outward"] == "True"
+    assert normalize_arguments("bucket.mirror", mirror, NOW) == {"rate": str(MIB), "outward": "yes"}
+    assert normalize_values("bucket.mirror", mirror, NOW)["outward"] == "True"
 
 
 def test_settings_of_a_node_take_the_same_spellings() -> None:

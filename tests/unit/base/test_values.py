@@ -13,7 +13,7 @@ from dwd.base.blocks import Handoff, StoredBlock, placement_of
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import BlockId, DeviceId, LayoutEpoch, Stamp, hex_id, parse_hex_id, stamp_ms, stamp_of
 from dwd.base.quantities import parse_bytes
-from dwd.base.units import GIB, KIB, MIB, TIB, first_few, format_bytes, format_duration, natural
+from dwd.base.units import GIB, KIB, MIB, TIB, first_few, format_bytes, format_duration, natural_sort_key
 
 
 @given(st.integers(0, 2**63 - 1))
@@ -139,4 +139,4 @@ def test_first_few_counts_the_rest_when_there_are_more() -> None:
     "names", [["a", "n", "n2", "n10", "o1"], ["n2.example.org", "n10.example.org"], ["r2-n9", "r2-n10", "r10-n1"]]
 )
 def test_names_sort_by_their_numbers_wherever_those_stand(names: list[str]) -> None:
-    assert all(natural(one) < natural(later) for one, later in pairwise(names))
+    assert all(natural_sort_key(one) < natural_sort_key(later) for one, later in pairwise(names))

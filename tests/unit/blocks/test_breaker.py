@@ -12,13 +12,13 @@ NOW = 100.0
 
 def opened() -> Breaker:
     breaker = Breaker()
-    assert [breaker.failed(NOW) for _ in range(FAILURES_MAX)] == [False] * (FAILURES_MAX - 1) + [True]
+    assert [breaker.record_failure(NOW) for _ in range(FAILURES_MAX)] == [False] * (FAILURES_MAX - 1) + [True]
     return breaker
 
 
 def trying() -> Breaker:
     breaker = opened()
-    breaker.began(NOW + OPEN_SECONDS)
+    breaker.record_start(NOW + OPEN_SECONDS)
     return breaker
 
 
@@ -34,8 +34,8 @@ def test_it_stays_closed_when_a_success_comes_between_failures() -> None:
     breaker = Breaker()
     for _ in range(3):
         for _ in range(FAILURES_MAX - 1):
-            assert not breaker.failed(NOW)
-        breaker.succeeded()
+            assert not breaker.record_failure(NOW)
+        breaker.record_success()
     assert breaker.state is BreakerState.CLOSED
     assert breaker.allows(NOW)
 
@@ -48,35 +48,35 @@ def test_one_request_tries_when_the_time_is_over() -> None:
 
 def test_it_stays_open_when_a_request_goes_out_too_early() -> None:
     breaker = opened()
-    breaker.began(NOW + 1)
+    breaker.record_start(NOW + 1)
     assert breaker.state is BreakerState.OPEN
 
 
 def test_it_closes_when_the_trying_request_succeeds() -> None:
     breaker = trying()
-    breaker.succeeded()
+    breaker.record_success()
     assert breaker.state is BreakerState.CLOSED
-    assert not breaker.failed(NOW)
+    assert not breaker.record_failure(NOW)
 
 
 def test_it_opens_again_when_the_trying_request_fails() -> None:
     breaker, later = trying(), NOW + OPEN_SECONDS
-    assert breaker.failed(later)
+    assert breaker.record_failure(later)
     assert not breaker.allows(later + OPEN_SECONDS - 0.001)
     assert breaker.allows(later + OPEN_SECONDS)
 
 
 def test_the_next_request_tries_when_the_trying_one_was_given_up() -> None:
     breaker, later = trying(), NOW + OPEN_SECONDS
-    breaker.abandoned(later)
+    breaker.record_abandoned(later)
     assert breaker.allows(later)
-    breaker.began(later)
+    breaker.record_start(later)
     assert breaker.state is BreakerState.HALF_OPEN
 
 
 def test_late_failures_do_not_prolong_it_when_it_is_open() -> None:
     breaker = opened()
-    assert not breaker.failed(NOW + 20)
+    assert not breaker.record_failure(NOW + 20)
     assert breaker.allows(NOW + OPEN_SECONDS)
 
 
@@ -84,9 +84,9 @@ def test_a_device_is_asked_again_when_it_came_back_while_its_breaker_was_open() 
     clock, device = ManualClock(), DeviceId(1)
     latencies = Latencies(clock)
     for _ in range(FAILURES_MAX):
-        latencies.began(device)
-        latencies.failed(device)
-    assert not latencies.usable(device, came_back_ms=clock.unix_ms() - 1)
+        latencies.record_start(device)
+        latencies.record_failure(device)
+    assert not latencies.is_usable(device, came_back_ms=clock.unix_ms() - 1)
     assert latencies.standing(device).breaker is BreakerState.OPEN
-    assert latencies.usable(device, came_back_ms=clock.unix_ms() + 1)
+    assert latencies.is_usable(device, came_back_ms=clock.unix_ms() + 1)
     assert latencies.standing(device).breaker is BreakerState.CLOSED

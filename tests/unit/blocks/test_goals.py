@@ -65,12 +65,12 @@ async def test_a_write_survives_a_second_zone_while_one_is_down_only_with_the_go
         block = await put(cluster, Policy(profile="rs-4-2", goal=Goal.ZONE))
         assert (block.profile, block.wanted, fullest_zone(cluster, block)) == ("rs-2-2", "rs-4-2", 2)
         store = cluster.stores[FIRST]
-        assert store.better(block, "b") is None, "repair does not undo it"
+        assert store.find_better_scheme(block, "b") is None, "repair does not undo it"
         with pytest.raises(Busy):
             await store.store_as(DATA, parse_scheme("rs-4-2"), owner=OWNER, deadline=cluster.soon)
         for node in cluster.node_ids:
             cluster.revive(node)
-        assert store.better(block, "b") == parse_scheme("rs-4-2")
+        assert store.find_better_scheme(block, "b") == parse_scheme("rs-4-2")
 
 
 async def test_a_fragment_stays_in_the_zone_of_its_dead_device(tmp_path: Path) -> None:

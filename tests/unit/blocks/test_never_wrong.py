@@ -160,7 +160,7 @@ async def test_each_lie_is_found_out_and_reported(tmp_path: Path, kind: str) -> 
         for data in (bytes(range(256)) * 1_024, b"small"):
             row = await store.write(data, policy=Policy(profile="rs-4-2"), owner=OWNER, deadline=cluster.soon)
             damage = Damage(cluster, row, data, random.Random(3))
-            order = store.reader.order(damage.where)
+            order = store.reader.rank_sources(damage.where)
             lying = 1 if damage.profile.data > 1 else order[0]
             await damage.do(kind, lying)
             for offset, length in ((0, len(data)), (len(data) // 3, len(data) // 3 or 1)):

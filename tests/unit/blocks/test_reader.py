@@ -53,7 +53,7 @@ async def test_a_busy_device_is_not_taken_for_a_broken_one_when_it_refuses_reads
             for _ in range(FAILURES_MAX + 1):
                 with pytest.raises(DwError):
                     await store.read(block, owner=OWNER, offset=0, length=len(BIG), deadline=cluster.soon)
-        assert all(store.latencies.usable(device) for device in cluster.topology.views)
+        assert all(store.latencies.is_usable(device) for device in cluster.topology.views)
 
 
 async def test_a_read_waits_when_the_layout_of_its_block_is_not_known_yet(tmp_path: Path) -> None:

@@ -83,7 +83,7 @@ class World:
         data = self.rng.token_bytes(4_000)
         block = BlockId(self.rng.token_bytes(16))
         encoded = encode_block(block, parse_profile(profile), data, layout, OWNER)
-        for index, device in enumerate(layout.places(block, encoded.profile.fragments)):
+        for index, device in enumerate(layout.assigned_devices(block, encoded.profile.fragments)):
             head = decode_head(encoded.heads[index])
             self.shelf.held[device, FragmentKey(block, index)] = Fetched(
                 head=head, content=memoryview(encoded.contents[index])
@@ -117,13 +117,13 @@ def check(profile: str, strategy: Strategy) -> None:
         assert slow < 2 * healthy, (slow, healthy)
         world.shelf.asked.clear()
         await world.p99(READS)
-        assert world.latencies.sluggish(SLOW)
+        assert world.latencies.is_slow(SLOW)
         assert world.shelf.asked.get(SLOW, 0) < 10  # but for a probe now and then
         world.shelf.slow.clear()
         for _ in range(SETTLING):
             await asyncio.sleep(1.0)
             await world.p99(READERS * 4)
-        assert not world.latencies.sluggish(SLOW)
+        assert not world.latencies.is_slow(SLOW)
         world.shelf.asked.clear()
         await world.p99(READS)
         assert world.shelf.asked[SLOW] > READS / NODES / 4

@@ -20,7 +20,7 @@ from dwd.blocks.devices.fragments import FragmentRouter, Purpose, PutFragment
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.rpc.client import RemoteFragments
 from dwd.blocks.rpc.server import FragmentServer
-from dwd.blocks.rpc.wire import decode_response, get_request, put_request
+from dwd.blocks.rpc.wire import decode_response, encode_get_request, encode_put_request
 from dwd.blocks.store import ErasureBlockStore
 from dwd.net.rpc.bulk import dialer, listener
 from dwd.net.rpc.exchange.core.batches import BatchCodec
@@ -78,11 +78,11 @@ async def test_no_fragment_is_lost_when_the_certificate_is_renewed_under_way(tmp
             assert b"".join(views) == BIG[:size]
             if number % 5 == 0:
                 renew()
-            seen.update(stream for _, stream in remote._links[0].known())
+            seen.update(stream for _, stream in remote._links[0].list_streams())
 
         await asyncio.gather(*(one(number) for number in range(50)))
         await asyncio.gather(*(one(number) for number in range(1, 5)))  # these begin after the last renewal
-        present = {stream for _, stream in remote._links[0].known()}
+        present = {stream for _, stream in remote._links[0].list_streams()}
         assert len(seen) > len(present), "new streams took the place of old ones"
         async with asyncio.timeout(60):
             while not all(stream.ended for stream in seen - present):  # noqa: ASYNC110 - nothing announces it
@@ -116,7 +116,7 @@ async def test_answers_and_errors_arrive_as_they_were_given_when_asked_over_the_
 
 
 def block_index(cluster: MemoryCluster, block: bytes, device: int) -> int:
-    return cluster.topology.layouts[-1].places(block, 3).index(device)  # type: ignore[arg-type]
+    return cluster.topology.layouts[-1].assigned_devices(block, 3).index(device)  # type: ignore[arg-type]
 
 
 async def test_one_stale_fragment_fails_alone_when_it_came_with_others(tmp_path: Path) -> None:
@@ -135,7 +135,7 @@ async def test_one_stale_fragment_fails_alone_when_it_came_with_others(tmp_path:
 async def test_repair_keeps_its_pace_and_reserve_when_it_comes_beside_clients(tmp_path: Path, mixed: bool) -> None:
     async with one_device(tmp_path) as (cluster, remote, device):
         paced: list[int] = []
-        pacer = cluster.wire.services[NodeId(2)].pacing.of(device.id)
+        pacer = cluster.wire.services[NodeId(2)].pacing.get_pacer(device.id)
 
         async def admit(size: int, *, urgent: bool) -> None:
             assert not urgent
@@ -143,7 +143,7 @@ async def test_repair_keeps_its_pace_and_reserve_when_it_comes_beside_clients(tm
 
         pacer.admit = admit  # type: ignore[method-assign]
         device._looked_at = float("inf")
-        device.space.seen(available=30_000_000, total=1_000_000_000, now=0.0)
+        device.space.record_measurement(available=30_000_000, total=1_000_000_000, now=0.0)
         assert device._options.sizes(1_000_000_000).repair < 30_000_000 < device.space.reserve
         mine, repairs = fragment(1, device), fragment(2, device, purpose=Purpose.REPAIR)
         if mixed:
@@ -172,7 +172,7 @@ async def exchanged(server: FragmentServer, fragments: Sequence[PutFragment]) ->
     """What a node answers to a message that carries all of them."""
     answers: dict[int, DwError | None] = {}
     async with stream_to(server) as stream:
-        await stream.write(BatchCodec().join([(n, put_request(f, 20_000)) for n, f in enumerate(fragments)]))
+        await stream.write(BatchCodec().join([(n, encode_put_request(f, 20_000)) for n, f in enumerate(fragments)]))
         await stream.finish()
         while (bundle := await stream.read()) is not None:
             for number, answer, _ in BatchCodec().split(bundle):
@@ -187,7 +187,7 @@ async def exchanged(server: FragmentServer, fragments: Sequence[PutFragment]) ->
 async def test_stream_ends_when_a_message_is_cut_short_inside_its_puts(tmp_path: Path) -> None:
     async with one_device(tmp_path) as (cluster, _, device), asyncio.timeout(20):
         server = FragmentServer(cluster.wire.services[NodeId(2)], cluster.clock)
-        whole = BatchCodec().join([(1, put_request(fragment(1, device), 20_000))])
+        whole = BatchCodec().join([(1, encode_put_request(fragment(1, device), 20_000))])
         async with stream_to(server) as stream:
             await stream.write(whole + whole[:-1])
             with pytest.raises(Corrupt):
@@ -201,7 +201,7 @@ async def test_no_more_answers_are_made_than_a_peer_takes(tmp_path: Path) -> Non
         server = FragmentServer(
             cluster.wire.services[NodeId(2)], cluster.clock, limits=ServerLimits(window_bytes=1_000)
         )
-        get = get_request(device.id, fragment(7, device).key, 0, 100, 20_000)
+        get = encode_get_request(device.id, fragment(7, device).key, 0, 100, 20_000)
         async with stream_to(server, room=1) as stream, asyncio.TaskGroup() as tasks:
 
             async def ask() -> None:

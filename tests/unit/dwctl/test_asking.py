@@ -142,7 +142,7 @@ def asks(command: Any) -> bool:
     return any("--yes" in parameter.opts for parameter in command.params)
 
 
-VERBS = dict(tree.verbs(tree.built(command_tree())))
+VERBS = dict(tree.verbs(tree.build_command_tree(command_tree())))
 ASKING = [name for name, command in VERBS.items() if asks(command)]
 
 

@@ -9,9 +9,9 @@ from pathlib import Path
 
 from dwd.base.formats.compliance import CheckId, Framework, State
 from dwd.base.formats.signed_reports import with_signature
-from dwd.base.reports.bodies import body_of
+from dwd.base.reports.bodies import render_report_body
 from dwd.base.units import DAY_MS
-from dwd.features.compliance.reports.core.forms import sheet_of
+from dwd.features.compliance.reports.core.forms import lay_out_report
 from dwd.pb.admin.v1 import attestation_pb2 as pb
 from dwd.pb.admin.v1 import incidents_pb2, reviews_pb2
 from tests.support.features.evidence import KEY, START, days, made, package
@@ -55,7 +55,9 @@ def test_report_is_written_for_its_owner_only_and_verified_without_a_cluster(
     dwctl: Dwctl, node: Node, tmp_path: Path
 ) -> None:
     report, file = made({}), tmp_path / "report.html"
-    content = with_signature(body_of(report, sheet_of(report, PUBLIC), "html", PUBLIC), "html", KEY.sign)
+    content = with_signature(
+        render_report_body(report, lay_out_report(report, PUBLIC), "html", PUBLIC), "html", KEY.sign
+    )
     files = [{"format": "html", "content": content}]
     node.answers["GetComplianceReport"] = pb.GetComplianceReportReply(report=violated(), files=files)
     assert dwctl("compliance", "report", "soc2", "--out", str(file)).code == 0

@@ -15,7 +15,7 @@ import pytest
 
 from dwctl import dial
 from dwctl.client import AdminClient, connect, translate
-from dwctl.context import learn, read_cluster
+from dwctl.context import read_cluster, save_discovered_nodes
 from dwd.base import wire
 from dwd.base.errors import (
     Conflict,
@@ -29,7 +29,7 @@ from dwd.base.errors import (
 )
 from dwd.base.ids import ClusterId, NodeId
 from dwd.net.pki.authority import Authority, create_authority
-from dwd.net.pki.credentials import request_certificate
+from dwd.net.pki.credentials import generate_key_and_csr
 from dwd.pb.admin.v1 import consensus_pb2, consensus_pb2_grpc
 from dwd.runtime.clock import SystemClock
 
@@ -155,7 +155,7 @@ class Asked(consensus_pb2_grpc.ConsensusServicer):
 @contextmanager
 def serving(cluster: Path, authority: Authority, *nodes: Asked) -> Iterator[list[str]]:
     """Runs the nodes as those of the cluster, whose recovery epoch is 5. Gives their addresses."""
-    request = request_certificate()
+    request = generate_key_and_csr()
     certificate = authority.sign_node(request.request, NodeId(7), clock=SystemClock())
     served = grpc.ssl_server_credentials([(request.key, certificate)], authority.certificate, require_client_auth=True)
     servers, addresses = [grpc.server(ThreadPoolExecutor(1)) for _ in nodes], []
@@ -197,7 +197,7 @@ def test_stale_node_is_taken_only_when_no_other_answers(
 
 
 def test_latest_recovery_epoch_is_remembered_and_never_falls(cluster: Path) -> None:
-    assert learn(read_cluster(cluster), (), recovery_epoch=7)
+    assert save_discovered_nodes(read_cluster(cluster), (), recovery_epoch=7)
     assert read_cluster(cluster).recovery_epoch == 7
-    assert not learn(read_cluster(cluster), (), recovery_epoch=5)
+    assert not save_discovered_nodes(read_cluster(cluster), (), recovery_epoch=5)
     assert read_cluster(cluster).recovery_epoch == 7

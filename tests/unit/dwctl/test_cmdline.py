@@ -63,7 +63,7 @@ def test_every_verb_has_examples_that_its_own_parser_takes() -> None:
 
 @pytest.mark.slow
 def test_plain_values_are_read_as_typer_reads_them() -> None:
-    theirs = tree.declared(command_tree())
+    theirs = tree.build_declared_tree(command_tree())
     for verb in verbs():
         for words in examples(verb):
             ours, own = tree.find(root(), words), tree.find(theirs, words).command
@@ -96,7 +96,7 @@ def test_a_verb_loads_only_what_it_needs(stage: Path) -> None:
 def test_a_verb_is_the_same_when_it_alone_is_loaded() -> None:
     for verb, command in verbs().items():
         words = verb.split()
-        alone = tree.find(tree.built(command_tree(words[0]), words), words).command
+        alone = tree.find(tree.build_command_tree(command_tree(words[0]), words), words).command
         assert [one.opts for one in alone.params] == [one.opts for one in command.params], verb
 
 

@@ -27,7 +27,7 @@ def test_option_wins_over_environment_wins_over_the_current_context(
         paths.append(path)
     with pytest.raises(NotFound, match="no cluster is selected"):
         context.find_cluster(None)
-    context.remember("one", paths[0])
+    context.save_current_context("one", paths[0])
     assert context.find_cluster(None).path == paths[0]
     monkeypatch.setenv("DWCTL_CLUSTER", str(paths[1]))
     assert context.find_cluster(None).path == paths[1]
@@ -55,7 +55,7 @@ def test_context_is_named_for_its_cluster_unless_that_could_not_be_a_file(dwctl:
 def test_name_stays_with_the_cluster_that_has_it_when_another_is_called_the_same(cluster: Path, tmp_path: Path) -> None:
     other = tmp_path / "cluster.json"
     other.write_text(cluster.read_text())
-    assert [context.remember("lab", path) for path in (cluster, other, cluster, other)] == [
+    assert [context.save_current_context("lab", path) for path in (cluster, other, cluster, other)] == [
         "lab",
         "lab-2",
         "lab",
@@ -63,17 +63,17 @@ def test_name_stays_with_the_cluster_that_has_it_when_another_is_called_the_same
     ]
     assert context.find_cluster("lab").path == cluster
     cluster.unlink()
-    assert context.remember("lab", other) == "lab"
+    assert context.save_current_context("lab", other) == "lab"
 
 
 def test_cluster_that_stopped_is_forgotten_under_every_name(cluster: Path, tmp_path: Path, home: Path) -> None:
     other = tmp_path / "cluster.json"
     other.write_text(cluster.read_text())
-    context.remember("a", cluster)
-    context.remember("kept", other)
-    context.remember("b", cluster)
+    context.save_current_context("a", cluster)
+    context.save_current_context("kept", other)
+    context.save_current_context("b", cluster)
     (home / "dwctl" / "contexts" / "broken.json").write_text("{")
-    context.forget(cluster)
+    context.remove_contexts_of(cluster)
     assert sorted(path.name for path in (home / "dwctl" / "contexts").iterdir()) == ["broken.json", "kept.json"]
     assert not (home / "dwctl" / "current").exists()
 
@@ -99,13 +99,13 @@ def test_nodes_that_joined_are_learned_and_none_is_forgotten(cluster: Path) -> N
     first = before.nodes[0]
     moved = replace(first, grpc="127.0.0.1:9", data_dir="")
     joined = context.NodeEntry(id="f" * 16, name="n9", grpc="127.0.0.1:10", s3="127.0.0.1:11", admin="", data_dir="")
-    assert context.learn(before, [moved, joined])
+    assert context.save_discovered_nodes(before, [moved, joined])
     after = context.read_cluster(cluster)
     assert [n.id for n in after.nodes] == [*(n.id for n in before.nodes), joined.id]
     assert after.nodes[0].grpc == "127.0.0.1:9"
     assert after.nodes[0].data_dir == first.data_dir
     assert cluster.stat().st_mode & 0o077 == 0
-    assert not context.learn(after, [moved, joined])
+    assert not context.save_discovered_nodes(after, [moved, joined])
     assert {k: v for k, v in after.document.items() if k != "nodes"} == {
         k: v for k, v in before.document.items() if k != "nodes"
     }

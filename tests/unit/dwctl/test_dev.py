@@ -16,15 +16,15 @@ import pytest
 
 from dwctl.dev import cluster, processes
 from dwctl.dev.cluster import unplaced
-from dwctl.dev.commands import alone
+from dwctl.dev.commands import lock_folder
 from dwctl.dev.layout import (
     DevFolder,
     Supervision,
+    assign_sql_ports,
     daemon_names,
     free_ports,
     load_plan,
     make_plan,
-    open_sql,
     write_config,
 )
 from dwd.base.errors import Busy, DwError, InvalidArgument, NotFound, Unavailable
@@ -98,7 +98,7 @@ def test_nodes_are_where_their_settings_put_them(folder: DevFolder) -> None:
     plan = load_plan(folder)
     assert (plan.nodes[1].grpc, plan.nodes[1].s3) == ("127.0.0.1:1", "127.0.0.1:2")
     assert plan.nodes[1].admin == before.nodes[1].admin
-    assert plan.nodes[1].called == "localhost:1"
+    assert plan.nodes[1].dial_address == "localhost:1"
     assert (plan.nodes[0], plan.nodes[2]) == (before.nodes[0], before.nodes[2])
     for node in plan.nodes:
         write_config(folder, plan, node)
@@ -193,9 +193,9 @@ def test_down_does_nothing_where_there_is_no_cluster(dwctl: Dwctl, tmp_path: Pat
 
 
 def test_second_command_on_a_directory_is_refused_while_one_works(folder: DevFolder) -> None:
-    with alone(folder), pytest.raises(Busy, match="another dwctl dev"), alone(folder):
+    with lock_folder(folder), pytest.raises(Busy, match="another dwctl dev"), lock_folder(folder):
         pytest.fail("both have it")
-    with alone(folder):
+    with lock_folder(folder):
         pass
 
 
@@ -242,12 +242,12 @@ def status(nodes: int, voters: int, *, active: int | None = None, health: str = 
 
 def test_cluster_is_settled_with_all_devices_and_the_voters_its_size_allows() -> None:
     for nodes, voters in ((1, 1), (2, 1), (3, 3), (4, 3), (5, 5), (6, 5), (9, 5)):
-        assert cluster.unsettled(status(nodes, voters), nodes) == ""
+        assert cluster.describe_instability(status(nodes, voters), nodes) == ""
         if voters > 1:
-            assert "voters" in cluster.unsettled(status(nodes, voters - 1), nodes)
-    assert "devices: 5 of 6" in cluster.unsettled(status(6, 5, active=5), 6)
-    assert "degraded" in cluster.unsettled(status(6, 5, health="degraded"), 6)
-    assert "voters" in cluster.unsettled(pb.ClusterStatusReply(health="healthy"), 0)
+            assert "voters" in cluster.describe_instability(status(nodes, voters - 1), nodes)
+    assert "devices: 5 of 6" in cluster.describe_instability(status(6, 5, active=5), 6)
+    assert "degraded" in cluster.describe_instability(status(6, 5, health="degraded"), 6)
+    assert "voters" in cluster.describe_instability(pb.ClusterStatusReply(health="healthy"), 0)
 
 
 def test_cluster_of_many_shards_is_given_more_time_when_it_is_not_ready_yet(
@@ -281,9 +281,9 @@ def test_door_for_postgresql_opens_only_while_the_cluster_is_down_and_stays_open
     started(folder, "n1")
     with pytest.raises(DwError, match="running without the PostgreSQL listener"):
         cluster.up(folder, nodes=3, profile="auto", report=print, sql=True)
-    open_sql(folder, load_plan(folder))
+    assign_sql_ports(folder, load_plan(folder))
     plan = load_plan(folder)
     write_config(folder, plan, plan.nodes[1])
-    assert str(load(folder.config("n2"), {}).bound["postgres.listen"]) == plan.nodes[1].sql
+    assert str(load(folder.config("n2"), {}).listen_addresses["postgres.listen"]) == plan.nodes[1].sql
     write_config(folder, replace(plan, supervision=Supervision(slots="/slots", release="1.0.0")), plan.nodes[1])
     assert "[sql]" in folder.config("n2").read_text()

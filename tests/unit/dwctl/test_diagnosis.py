@@ -79,7 +79,7 @@ def test_command_can_be_pasted_when_the_terminal_is_narrow() -> None:
 def test_every_dwctl_command_that_the_doctor_advises_parses() -> None:
     advised = {one.command for *_, facts in FIRING for result in examine(facts) for one in result.findings}
     for words in (shlex.split(line, comments=True)[1:] for line in advised if line.startswith("dwctl ")):
-        command: Any = tree.declared(command_tree(words[0]))
+        command: Any = tree.build_declared_tree(command_tree(words[0]))
         while hasattr(command, "commands"):
             command = command.commands[words.pop(0)]
         command.make_context("dwctl", words)

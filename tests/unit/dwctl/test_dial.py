@@ -15,7 +15,7 @@ from dwctl import dial
 from dwctl.client import channel_options
 from dwd.base.ids import ClusterId, NodeId
 from dwd.net.pki.authority import create_authority
-from dwd.net.pki.credentials import request_certificate
+from dwd.net.pki.credentials import generate_key_and_csr
 from dwd.runtime.clock import SystemClock
 
 Dialled = Callable[..., list[str]]
@@ -26,7 +26,7 @@ CLOCK = SystemClock()
 def dialled() -> Iterator[Dialled]:
     """Who answers first of nodes that are "refusing", "silent" or "serving"."""
     authority = create_authority(ClusterId("ab" * 16), clock=CLOCK)
-    request = request_certificate()
+    request = generate_key_and_csr()
     certificate = authority.sign_node(request.request, NodeId(7), clock=CLOCK)
     server = grpc.server(ThreadPoolExecutor(1))
     served = grpc.ssl_server_credentials([(request.key, certificate)], authority.certificate, require_client_auth=True)
@@ -44,7 +44,7 @@ def dialled() -> Iterator[Dialled]:
     def first(*nodes: str) -> list[str]:
         kinds = {address: kind for kind, address in addresses.items()}
         with closing(dial.Dial([addresses[kind] for kind in nodes], credentials, channel_options())) as found:
-            return [kinds[node.address] for node in islice(found.answering(), 1)]
+            return [kinds[node.address] for node in islice(found.find_responsive_nodes(), 1)]
 
     yield first
     server.stop(None).wait()

@@ -19,7 +19,7 @@ from dwd.base.replication import Rule
 from dwd.base.units import DAY_MS
 from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota, SetQuota
 from dwd.meta.core.shard.replication import anti_entropy as survey
-from dwd.net.rpc.guard import calling
+from dwd.net.rpc.guard import bind_caller
 from dwd.regions.failover.core import transitions
 from dwd.regions.replication import anti_entropy, shard_config
 from dwd.regions.replication.tree import CompareRoot, TellLeaves, TellSightings
@@ -53,7 +53,7 @@ def geo(dwctl: Callable[..., Any], node: Any, monkeypatch: pytest.MonkeyPatch) -
         ).result()
         printed: list[str] = []  # apart from standard output, where the regions log meanwhile
         monkeypatch.setattr("dwctl.output.print_exact", printed.append)
-        with calling(operator("ann")):
+        with bind_caller(operator("ann")):
             ran = await asyncio.to_thread(dwctl, "geo", *arguments)
         return replace(ran, out="\n".join(printed))
 
@@ -85,7 +85,7 @@ async def test_status_and_lag_tell_what_waits_when_a_link_is_cut(world: World, g
 async def test_checks_do_not_pass_where_nothing_is_replicated_any_more(world: World, geo: Geo) -> None:
     eu, us = world.sites
     charter = await eu.parts.paxos.change(lambda charter: transitions.remove(charter, 2), deadline=soon())
-    await eu.parts.paxos.greet(charter.numbered(2), charter, deadline=soon())
+    await eu.parts.paxos.exchange_config(charter.region_by_number(2), charter, deadline=soon())
     alone, removed = await geo(eu, "verify"), await geo(us, "status", "--check")
     assert (alone.code, removed.code) == (2, 1)
     assert "nothing to compare" in alone.err
@@ -188,7 +188,7 @@ async def test_worker_compares_after_a_link_has_healed(world: World, monkeypatch
     assert sum(isinstance(ask, CompareRoot) for _, _, ask in world.wires.carried) == 1
     world.wires.cut("eu", "us")
     restore()
-    await eu.parts.gossip.greet_all(known)
+    await eu.parts.gossip.gossip_with_all(known)
     world.wires.heal()
     worker.idle_seconds = 0.02
     eu.workers.resume(worker.name)

@@ -39,7 +39,7 @@ def test_task_is_shown_alone_by_its_name_or_by_a_current_or_former_path(dwctl: D
 
 def test_every_listed_topic_can_be_shown(dwctl: Dwctl) -> None:
     for page, title, tasks in manual.contents():
-        assert manual.readable(manual.link_of(page)).startswith(f"# {title}")
+        assert manual.render_manual_page(manual.link_of(page)).startswith(f"# {title}")
         assert {*main.GROUPS, *main.VERBS}.isdisjoint(tasks)
     assert dwctl("help", "schemas/README", "--help").out.startswith("# ")
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from dwctl.commands.features.metrics.figures import figure
+from dwctl.commands.features.metrics.figures import format_metric_value
 from dwctl.commands.features.metrics.graph import graph
 from dwctl.commands.features.metrics.plot import Curve, plot
 from dwctl.top import past
@@ -91,7 +91,7 @@ def test_graph_fits_the_terminal_whatever_the_values(width: int, values: tuple[f
     [(0.01234, "s", "12.3 ms"), (1536, "By/s", "1.5 KiB/s"), (120_000, "{x}", "120k"), (0.004, "1/s", "0.004/s")],
 )
 def test_figure_has_three_digits_and_its_unit(value: float, unit: str, text: str) -> None:
-    assert figure(value, unit) == text
+    assert format_metric_value(value, unit) == text
 
 
 def test_top_sums_up_the_past_and_leaves_blank_where_a_node_did_not_run(dwctl: Dwctl, node: Any) -> None:
@@ -107,4 +107,4 @@ def test_top_sums_up_the_past_and_leaves_blank_where_a_node_did_not_run(dwctl: D
 
     node.answers = Answers(ListEvents=events_pb2.ListEventsReply())
     assert dwctl("top", "--since", "3m", "--json").document["nodes"] == [{"node": "n2", "requests": 40, "cores": 0.1}]
-    assert past.panels(past.ask(node, 180, 80))[0].rows[0].cells[-1].text == "▁ █"
+    assert past.panels(past.fetch_history(node, 180, 80))[0].rows[0].cells[-1].text == "▁ █"

@@ -25,7 +25,7 @@ from dwd.base.errors import DwError, InvalidArgument, PermissionDenied, Unauthen
 from dwd.base.exits import Exit, exit_code
 from dwd.base.ids import ClusterId, NodeId
 from dwd.net.pki.authority import Authority, create_authority
-from dwd.net.pki.credentials import request_certificate
+from dwd.net.pki.credentials import generate_key_and_csr
 from dwd.pb.admin.v1 import consensus_pb2, consensus_pb2_grpc
 from dwd.runtime.clock import SystemClock
 from tests.support.cli.credentials import Moved, write
@@ -122,7 +122,7 @@ def test_certificate_may_be_read_by_others_unless_the_key_stands_beside_it(conte
 
 
 def test_key_of_another_certificate_is_told(context: ClusterContext) -> None:
-    context.key.write_bytes(request_certificate().key)
+    context.key.write_bytes(generate_key_and_csr().key)
     found = refusal(context)
     assert (found.code, exit_code(found)) == ("context.key_mismatch", Exit.DENIED)
 
@@ -137,7 +137,7 @@ def test_certificate_of_another_cluster_is_told(context: ClusterContext, other: 
 
 
 def test_certificate_of_a_node_is_no_operators(context: ClusterContext, authority: Authority) -> None:
-    request = request_certificate()
+    request = generate_key_and_csr()
     context.certificate.write_bytes(authority.sign_node(request.request, NodeId(7), clock=SystemClock()))
     context.key.write_bytes(request.key)
     assert refusal(context).code == "context.not_an_operator"
@@ -175,7 +175,7 @@ def listening(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., str]]:
     servers = []
 
     def serve(signer: Authority, *, trusting: bytes = b"", clock: Any = None, days: int = 90) -> str:
-        request = request_certificate()
+        request = generate_key_and_csr()
         certificate = signer.sign_node(
             request.request, NodeId(7), clock=clock or SystemClock(), lasting=timedelta(days=days)
         )

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from dwctl.cmdline.parameters import expanded
+from dwctl.cmdline.parameters import expand_command_options
 from dwctl.session import Client
 
 
@@ -28,5 +28,5 @@ def test_client_connects_once_and_only_if_it_is_used(
         events.extend(client.address for _ in range(uses))
 
     monkeypatch.setattr("dwctl.session.admin", admin)
-    expanded(verb)(context="lab")
+    expand_command_options(verb)(context="lab")
     assert events == expected

@@ -18,7 +18,9 @@ Dwctl = Callable[..., Ran]
 
 def drawn(found: pb.RaftStatusReply, *, width: int = 120, height: int | None = None) -> list[str]:
     sink = io.StringIO()
-    Console(file=sink, width=width, highlight=False).print(raft_page.for_people(found, width=width, height=height))
+    Console(file=sink, width=width, highlight=False).print(
+        raft_page.render_raft_page(found, width=width, height=height)
+    )
     return sink.getvalue().splitlines()
 
 

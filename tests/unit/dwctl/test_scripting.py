@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from dwctl.releases import mismatch, unknown_call
+from dwctl.releases import describe_release_mismatch, unknown_call
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, Unavailable
 from dwd.base.version import VERSION
 from dwd.pb.admin.v1 import jobs_pb2 as pb
@@ -102,8 +102,13 @@ def test_a_script_gets_the_id_when_it_is_interrupted(dwctl: Dwctl, node: Node) -
 
 
 def test_it_is_said_which_side_is_older() -> None:
-    assert mismatch(VERSION) == mismatch("") == mismatch(f"{VERSION.rpartition('.')[0]}.99") == ""
-    assert f"dwctl {VERSION} is older than the node (dwd 99.0.0)" in mismatch("99.0.0")
-    assert f"dwctl {VERSION} is newer than the node (dwd 0.0.9)" in mismatch("0.0.9")
+    assert (
+        describe_release_mismatch(VERSION)
+        == describe_release_mismatch("")
+        == describe_release_mismatch(f"{VERSION.rpartition('.')[0]}.99")
+        == ""
+    )
+    assert f"dwctl {VERSION} is older than the node (dwd 99.0.0)" in describe_release_mismatch("99.0.0")
+    assert f"dwctl {VERSION} is newer than the node (dwd 0.0.9)" in describe_release_mismatch("0.0.9")
     assert unknown_call("99.0.0", "").hint == "install dwctl 99.0.0"
     assert f"an older dwd (0.0.9; dwctl is {VERSION})" in unknown_call("0.0.9", "").message

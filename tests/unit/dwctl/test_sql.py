@@ -13,9 +13,9 @@ from typing import Any
 import pyarrow as pa
 import pytest
 
-from dwctl.cmdline.tree import spelled_out
+from dwctl.cmdline.tree import insert_implied_verb
 from dwctl.commands.features.sql import prompt, results
-from dwctl.commands.features.sql.request import for_people
+from dwctl.commands.features.sql.request import annotate_query_error
 from dwctl.output import Output
 from dwd.base.errors import InvalidArgument
 from dwd.pb.admin.v1 import sql_pb2 as pb
@@ -59,12 +59,12 @@ def ask(*words: str, replies: list[Any] = WHOLE, columns: int = 0) -> Played:
     ],
 )
 def test_verb_query_may_be_left_out(words: list[str], implied: bool) -> None:
-    assert spelled_out(["sql", *words]) == ["sql", *["query"] * implied, *words]
+    assert insert_implied_verb(["sql", *words]) == ["sql", *["query"] * implied, *words]
 
 
 def test_query_is_no_option_when_it_begins_with_a_comment() -> None:
     node, text = Recording(given={"RunQuery": WHOLE}), "-- sums\nselect 1"
-    assert play(spelled_out(["sql", text, "--quiet"]), node).code == 0
+    assert play(insert_implied_verb(["sql", text, "--quiet"]), node).code == 0
     assert node.given["asked"][0].text == text
 
 
@@ -174,7 +174,7 @@ def test_wrong_options_send_nothing(words: list[str]) -> None:
 def test_error_points_at_its_position(text: str, shown: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("COLUMNS", "40")
     error = InvalidArgument("sql.syntax", "near\t\x1b", position=text.index("frm") + 1)
-    assert for_people(error, text).message.splitlines() == ["near  \\x1b", *shown]
+    assert annotate_query_error(error, text).message.splitlines() == ["near  \\x1b", *shown]
 
 
 def test_prompt_goes_on_after_an_error_and_after_ctrl_c(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -187,7 +187,7 @@ def test_prompt_goes_on_after_an_error_and_after_ctrl_c(tmp_path: Path, monkeypa
         if text != "select\n 1;":
             raise KeyboardInterrupt if text == "slow;" else InvalidArgument("sql.syntax", "no")
 
-    prompt.converse(run, Output())
+    prompt.run_sql_prompt(run, Output())
     assert asked == ["select\n 1;", "bad;", "slow;"]
     assert (tmp_path / "dwctl" / "sql_history").stat().st_mode & 0o777 == 0o600
 

@@ -9,9 +9,9 @@ import pytest
 from rich.console import Console
 
 from dwctl.session import as_document
-from dwctl.tables import Column, plain, shown, table
+from dwctl.tables import Column, select_visible_columns, table, to_tsv_lines
 from dwctl.views import heal_page
-from dwctl.views.status_page import for_people
+from dwctl.views.status_page import render_status_page
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import heal_pb2
 from tests.unit.dwctl.conftest import Node, Ran
@@ -42,7 +42,7 @@ def found(nodes: int = 12) -> pb.ClusterStatusReply:
 def page(reply: pb.ClusterStatusReply, width: int, height: int | None = None) -> str:
     console = Console(file=StringIO(), width=width, force_terminal=True, color_system=None)
     with console.capture() as captured:
-        console.print(for_people(reply, width=width, height=height))
+        console.print(render_status_page(reply, width=width, height=height))
     return captured.get()
 
 
@@ -154,15 +154,15 @@ def test_group_without_a_leader_says_so() -> None:
 
 def test_cells_are_one_line_each() -> None:
     made = table("t", ("a", "b"), [("one\ntwo", "x\ty")])
-    assert list(plain(made)) == ["a\tb", "one\\ntwo\tx\\ty"]
+    assert list(to_tsv_lines(made)) == ["a\tb", "one\\ntwo\tx\\ty"]
 
 
 def test_columns_that_must_stay_stay_however_narrow_it_is() -> None:
     columns = (Column(name="name"), Column(name="extra", rank=1), Column(name="more", rank=2), "why")
     made = table("t", columns, [("a" * 30, "b" * 30, "c" * 30, "d" * 30)])
-    assert shown(made, 200) == (0, 1, 2, 3)
-    assert shown(made, 90) == (0, 1, 3)
-    assert shown(made, 10) == (0, 3)
+    assert select_visible_columns(made, 200) == (0, 1, 2, 3)
+    assert select_visible_columns(made, 90) == (0, 1, 3)
+    assert select_visible_columns(made, 10) == (0, 3)
 
 
 @pytest.mark.parametrize("width", [80, 200])

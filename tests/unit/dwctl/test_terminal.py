@@ -20,8 +20,8 @@ from rich.console import Console
 
 from dwctl.live_view import show
 from dwctl.output import Output
-from dwctl.tables import Column, laid_out, table
-from dwd.base.terminal import columns_of
+from dwctl.tables import Column, lay_out_table, table
+from dwd.base.terminal import display_width
 from tests.support.sampling import examples
 from tests.unit.dwctl.conftest import Node, Ran
 
@@ -77,8 +77,8 @@ def test_states_are_coloured_unless_no_color_is_set(
 @given(st.lists(st.text("ab 語", max_size=60), min_size=4, max_size=4), st.integers(20, 120))
 def test_no_line_is_too_wide_and_no_cell_that_must_stay_is_cut(cells: list[str], width: int) -> None:
     made = table("t", ("1", Column(name="2", is_number=True), "3", "4"), [cells])
-    lines = ["".join(text for text, _ in line) for line in laid_out(made, width)]
-    assert max(map(columns_of, lines)) <= width
+    lines = ["".join(text for text, _ in line) for line in lay_out_table(made, width)]
+    assert max(map(display_width, lines)) <= width
     assert [sum(line.count(one) for line in lines) for one in "ab語"] == ["".join(cells).count(one) for one in "ab語"]
 
 

@@ -11,7 +11,7 @@ from dwctl.top import cells
 from dwctl.top.live import picture_of
 from dwctl.top.page import Picture, page
 from dwctl.top.rates import Flow, Rates
-from dwctl.top.screen import keys_in
+from dwctl.top.screen import decode_keys
 from dwctl.top.view import View
 from dwd.base.errors import Unavailable
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
@@ -47,7 +47,7 @@ def overview(seconds: int, *, nodes: int = 12) -> pb.Overview:
 
 def picture() -> Picture:
     rates = Rates()
-    rates.take(overview(100))
+    rates.update(overview(100))
     return picture_of(overview(102), rates)
 
 
@@ -70,8 +70,8 @@ def test_rates_are_differences_by_each_nodes_own_time() -> None:
 
 def test_node_is_in_no_rate_when_it_restarted_or_is_new() -> None:
     rates = Rates()
-    rates.take(overview(100, nodes=1))
-    rates.take(overview(5, nodes=2))
+    rates.update(overview(100, nodes=1))
+    rates.update(overview(5, nodes=2))
     assert (rates.nodes, rates.cores, rates.total.requests) == ({}, {}, 0)
 
 
@@ -146,7 +146,7 @@ def test_nothing_opens_when_the_filter_leaves_no_row() -> None:
 
 
 def test_keys_are_named_when_they_come_in_one_piece() -> None:
-    assert keys_in("\x1b[A\x1bOB\x1b[6~\x1b[1;5Cé\r\x1b".encode()) == [
+    assert decode_keys("\x1b[A\x1bOB\x1b[6~\x1b[1;5Cé\r\x1b".encode()) == [
         "up",
         "down",
         "page down",

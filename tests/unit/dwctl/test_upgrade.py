@@ -14,7 +14,7 @@ from dwctl import live_view
 from dwctl.commands.features.upgrade import launch
 from dwctl.context import ClusterContext, read_cluster
 from dwctl.plans import plan_seconds
-from dwctl.releases import mismatch
+from dwctl.releases import describe_release_mismatch
 from dwctl.upgrades.page import STAGES
 from dwd.base.errors import Unavailable
 from dwd.features.upgrade.core.arguments import parse_spec
@@ -104,7 +104,7 @@ def test_earlier_nodes_are_no_cause_for_a_warning_in_the_verbs_of_upgrades(
     warned = []
 
     def ask(*_: object, **__: object) -> None:
-        warned.append((bool(mismatch("0.9.0")), bool(mismatch("99.0.0"))))
+        warned.append((bool(describe_release_mismatch("0.9.0")), bool(describe_release_mismatch("99.0.0"))))
         raise Unavailable("test.down", "nobody answers")
 
     monkeypatch.setattr(node, "ask", ask)

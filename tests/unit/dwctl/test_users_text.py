@@ -14,7 +14,7 @@ from rich.text import Text
 import dwctl
 from dwctl.output import Output, print_bytes
 from dwctl.runbooks import page
-from dwd.features.runbooks.core.templates import for_people
+from dwd.features.runbooks.core.templates import render_plain_text
 from dwd.pb.admin.v1 import runbooks_pb2
 from tests.support.cli import samples
 from tests.support.cli.lines import lines
@@ -99,7 +99,7 @@ def test_rich_reads_no_markup_and_no_emoji_codes(capsys: pytest.CaptureFixture[s
 @pytest.mark.parametrize("typed", ["logs/*/__tmp__/*<old>", "**a** `b`  &amp; \\_ [c](d) :smile:"])
 def test_approval_shows_a_parameter_as_typed(typed: str, monkeypatch: pytest.MonkeyPatch) -> None:
     template = "Delete **${{ params.p }}**, not a/**/b/**/c or `x **y**`?"
-    text = for_people(template, {"params": {"p": typed}, "steps": {}})
+    text = render_plain_text(template, {"params": {"p": typed}, "steps": {}})
     monkeypatch.setenv("COLUMNS", "200")
     monkeypatch.setattr(sys, "stdout", out := Stream(terminal=True))
     page.show_step(runbooks_pb2.RunbookStep(action="approve", text=text))
@@ -118,7 +118,7 @@ def test_approval_shows_a_parameter_as_typed(typed: str, monkeypatch: pytest.Mon
     ],
 )
 def test_marks_for_bold_do_not_become_part_of_a_value(template: str, shown: str) -> None:
-    assert for_people(template.replace("P", "${{ params.p }}"), {"params": {"p": "logs"}, "steps": {}}) == shown
+    assert render_plain_text(template.replace("P", "${{ params.p }}"), {"params": {"p": "logs"}, "steps": {}}) == shown
 
 
 def test_description_of_a_parameter_may_be_a_block_of_yaml() -> None:

@@ -108,7 +108,7 @@ def test_power_loss_keeps_what_a_checkpoint_let_the_log_drop(tmp_path: Path, die
     shard.machine.close()
     vfs.unregister()
     drop_unsynced(tmp_path / "undo")
-    assert database.applied_in(shard.machine.live.path, "") == durable == 2
+    assert database.read_applied_index(shard.machine.live.path, "") == durable == 2
 
 
 def test_time_of_the_stop_counts_a_replayed_batch_whose_reply_was_lost(shard: Shard) -> None:
@@ -153,7 +153,7 @@ def test_split_takes_the_database_back_until_its_copy_is_finished(shard: Shard) 
     copy = shard.machine.mirrors.finish(GroupId(2))
     shard.outcome(put("later"))
     assert shard.is_delegated()
-    assert database.applied_in(copy, "") == receipt.index
+    assert database.read_applied_index(copy, "") == receipt.index
 
 
 def test_installed_snapshot_is_delegated_again(shard: Shard, tmp_path: Path) -> None:

@@ -64,7 +64,7 @@ def test_database_shrinks_and_keeps_its_rows_when_objects_were_deleted(
         while not (scan := machine.scan(100)).finished:
             pass
         assert scan.found is None
-        with machine.writing("testing") as (connection, _):
+        with machine.borrow_connection("testing") as (connection, _):
             assert connection.pragma("auto_vacuum") == 2
 
 

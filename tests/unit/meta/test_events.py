@@ -13,7 +13,7 @@ import pytest
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP, DeviceId, JobId, LayoutEpoch, NodeId
 from dwd.base.units import DAY_MS
-from dwd.meta.core.absences import AbsenceKind, Notice, announcement
+from dwd.meta.core.absences import AbsenceKind, Notice, absence_command
 from dwd.meta.core.control import commands
 from dwd.meta.core.control.commands import (
     AskJob,
@@ -177,11 +177,11 @@ def test_job_is_the_cause_of_what_it_does_when_its_runner_dies_and_another_does_
 
 
 def test_failover_is_told_by_its_notice_and_explains_that_its_node_goes_down(control: Group) -> None:
-    closed = announcement(AbsenceKind.FAILOVER, N2, Notice(closed=True))
+    closed = absence_command(AbsenceKind.FAILOVER, N2, Notice(closed=True))
     for command in (
-        announcement(AbsenceKind.RELIEF, N1, Notice(seconds=600)),
-        announcement(AbsenceKind.MAINTENANCE, N1, Notice(seconds=600)),
-        announcement(AbsenceKind.FAILOVER, N2, Notice()),
+        absence_command(AbsenceKind.RELIEF, N1, Notice(seconds=600)),
+        absence_command(AbsenceKind.MAINTENANCE, N1, Notice(seconds=600)),
+        absence_command(AbsenceKind.FAILOVER, N2, Notice()),
         closed,
         commands.SetNodeLiveness(node=N2, liveness=Liveness.DOWN),
         commands.SetNodeLiveness(node=N2, liveness=Liveness.UP),

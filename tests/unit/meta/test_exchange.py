@@ -36,7 +36,7 @@ from dwd.meta.rpc.peers import SILENT_SECONDS, GrpcPeers
 from dwd.meta.rpc.service import ASIDE_BYTES, MetaService, check_proposal
 from dwd.meta.state_check import StateChecker
 from dwd.net.pki.authority import create_authority
-from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.pki.peers import Peer
 from dwd.net.rpc.channels import Channels
 from dwd.net.rpc.exchange.core.server import ServerLimits
@@ -134,7 +134,7 @@ async def connected(
 
 
 def credential(authority: Any, node: NodeId) -> Credential:
-    request = request_certificate()
+    request = generate_key_and_csr()
     certificate = authority.sign_node(request.request, node, clock=CLOCK)
     return Credential(cluster_id=CLUSTER, key=request.key, certificate=certificate, authority=authority.certificate)
 
@@ -339,7 +339,7 @@ async def test_a_slow_node_is_not_silent_when_it_answers_somebody() -> None:
 async def test_an_overloaded_node_is_waited_for_while_its_frames_arrive() -> None:
     gaps = Gaps()
     gaps.asked_ms[SERVER] = OVERLOADED_MS
-    gaps.look([SERVER])
+    gaps.update_overload([SERVER])
     async with connected(gaps=gaps) as (peers, groups, _):
         async with asyncio.TaskGroup() as tasks:
             slow = tasks.create_task(peers.propose(SERVER, GROUP, said("wait"), deadline=soon()))
@@ -349,7 +349,7 @@ async def test_an_overloaded_node_is_waited_for_while_its_frames_arrive() -> Non
             groups.gate.set()
         assert isinstance(slow.result(), Receipt)
     for _ in range(HEARD_LOOKS):
-        gaps.look()
+        gaps.update_overload()
     assert not gaps.is_only_slow(SERVER)
 
 

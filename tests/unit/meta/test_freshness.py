@@ -209,7 +209,7 @@ async def test_first_callers_wait_for_the_cluster_when_the_doors_have_just_opene
         started = Freshness(node.host, CLOCK)
         with pytest.raises(Unavailable):
             await started.ensure()
-        started.doors_open()
+        started.start_grace_period()
         await started.ensure()
 
 
@@ -278,6 +278,6 @@ async def test_jobs_that_delete_objects_stop_on_a_lagging_copy(tmp_path: Path, m
         listing = Listing(meta=watched.node.client, clock=CLOCK, spec=SimpleNamespace(bucket="new"))
         row = await listing.bucket()
         with pytest.raises(TimeoutError):
-            await asyncio.wait_for(listing.same_bucket(row.created), 0.2)
+            await asyncio.wait_for(listing.require_same_bucket(row.created), 0.2)
         make_room()
-        assert await listing.same_bucket(row.created) == watched.node.client.view.bucket("new")
+        assert await listing.require_same_bucket(row.created) == watched.node.client.view.bucket("new")

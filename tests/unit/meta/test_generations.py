@@ -97,7 +97,7 @@ def test_nothing_comes_back_when_the_power_fails_after_everything_was_discarded(
     """Else the replica that is made next is taken for one whose CURRENT was lost, and breaks."""
     files = MemoryFiles()
     generations = Generations(Path("/data/g"), files)
-    database = generations.prepare()
+    database = generations.create_next()
     files.write_durably(database, b"rows")
     generations.make_live(database)
     generations.discard()

@@ -11,7 +11,7 @@ import pytest
 from dwd.base.errors import Busy, Unavailable
 from dwd.meta.core.shard.commands import PutObject
 from dwd.meta.core.shard.queries import HeadObject
-from dwd.meta.store.database import translated
+from dwd.meta.store.database import translate_db_errors
 from dwd.meta.store.databases import folder_of
 from dwd.meta.store.guest import GuestDatabases
 from dwd.runtime.os_files import OsFiles
@@ -25,15 +25,15 @@ async def test_guest_follows_a_snapshot_and_leaves_the_files_as_they_are(tmp_pat
     guest = GuestDatabases(tmp_path, OsFiles())
     with closing(Group(folder_of(tmp_path, SHARD))) as group:
         machine = group.machine
-        guest.follow(SHARD, machine.live.number)
+        guest.update_generation(SHARD, machine.live.number)
         assert not (await guest.readers(SHARD).answer(HEAD, index_min=machine.position().index)).object
         machine.install_snapshot(tmp_path / "copy", machine.copy_snapshot(tmp_path / "copy"))
         group.send(PUT)
         with pytest.raises(Unavailable):
             await guest.readers(SHARD).answer(HEAD, index_min=machine.position().index)
-        guest.follow(SHARD, machine.live.number)
+        guest.update_generation(SHARD, machine.live.number)
         assert (await guest.readers(SHARD).answer(HEAD, index_min=machine.position().index)).object
-    guest.follow_all({})
+    guest.update_replicas({})
     assert OsFiles().exists(Path(f"{machine.live.path}-wal"))
     with pytest.raises(Unavailable):
         guest.readers(SHARD)
@@ -49,5 +49,5 @@ def test_applying_can_be_tried_again_when_another_process_held_the_database(shar
 
 
 def test_reader_that_sqlite_gave_up_on_breaks_no_invariant() -> None:
-    with pytest.raises(Busy), translated("reading"):
+    with pytest.raises(Busy), translate_db_errors("reading"):
         raise apsw.ProtocolError("locking protocol")

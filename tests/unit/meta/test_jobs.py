@@ -296,7 +296,7 @@ def test_live_jobs_and_those_that_are_over_are_bounded(control: Group, monkeypat
         ended.append(job)
         create(control, number)
     found = control.ask(ListJobs(over=True)).jobs
-    assert [j.job for j in found if j.over] == ended[:-4:-1], "the newest of those that are over, newest first"
+    assert [j.job for j in found if j.is_finished] == ended[:-4:-1], "the newest of those that are over, newest first"
     assert stays in [j.job for j in found]
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from dwd.base.errors import DeadlineExceeded, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, Stamp
-from dwd.meta.core.absences import AbsenceKind, Notice, announcement
+from dwd.meta.core.absences import AbsenceKind, Notice, absence_command
 from dwd.meta.core.control.rows import Liveness, NodeStanding, SettingRow
 from dwd.meta.core.leaderships import Leading, LedGroup
 from dwd.meta.workers.leaderships import MOVES_AT_ONCE, REST_SECONDS, SETTLE_SECONDS, LeadershipWorker
@@ -106,7 +106,7 @@ async def test_a_group_rests_when_it_could_not_be_handed_over() -> None:
 
 async def test_a_node_that_is_failed_over_gives_all_away_once_its_job_has_ended() -> None:
     cluster = Cluster(nodes=3, groups=6)
-    mark = announcement(AbsenceKind.FAILOVER, NodeId(1), Notice())
+    mark = absence_command(AbsenceKind.FAILOVER, NodeId(1), Notice())
     cluster.settings = (SettingRow(name=mark.name, value=mark.value, changed=Stamp(1)),)
     cluster.jobs = [SimpleNamespace(kind="failover.node")]
     await cluster.settle()

@@ -10,7 +10,7 @@ import pytest
 
 from dwd.base.ids import NodeId, ReplicaId, Stamp
 from dwd.meta.core.control.rows import Domain, Liveness, NodeAddresses, NodeRow, NodeStanding
-from dwd.meta.core.membership import Desired, LeaderView, Step, desired, next_step, voters_wanted
+from dwd.meta.core.membership import Desired, LeaderView, Step, choose_members, next_step, voters_wanted
 from dwd.raft.core.types import ChangeKind, Configuration, Member, MemberRole
 
 
@@ -78,29 +78,31 @@ def test_voters_are_odd_and_as_many_as_losses_ask(nodes: int, losses: int, voter
 
 def test_voters_are_spread_over_zones_when_chosen() -> None:
     nodes = [node(n, zone) for n, zone in ((1, "a"), (2, "a"), (3, "a"), (4, "b"), (5, "c"))]
-    assert desired(nodes[:4], configuration([1]), everywhere=False).voters == (1, 2, 4)
-    assert desired(nodes, configuration([1]), everywhere=False).voters == (1, 2, 3, 4, 5)
+    assert choose_members(nodes[:4], configuration([1]), everywhere=False).voters == (1, 2, 4)
+    assert choose_members(nodes, configuration([1]), everywhere=False).voters == (1, 2, 3, 4, 5)
 
 
 @pytest.mark.parametrize("standing", [NodeStanding.DRAINING, NodeStanding.DRAINED])
 def test_a_drained_node_votes_nowhere_and_only_listens_to_control(standing: NodeStanding) -> None:
     nodes = [replace(node(n), standing=standing if n == 2 else NodeStanding.ACTIVE) for n in range(1, 6)]
-    of_shard = desired(nodes, configuration([1, 2, 3, 4, 5]), everywhere=False)
+    of_shard = choose_members(nodes, configuration([1, 2, 3, 4, 5]), everywhere=False)
     assert (of_shard.voters, of_shard.learners) == ((1, 3, 4), ()), "four are left: three of them vote"
-    of_control = desired(nodes, configuration([1, 2, 3, 4, 5]), everywhere=True)
+    of_control = choose_members(nodes, configuration([1, 2, 3, 4, 5]), everywhere=True)
     assert (of_control.voters, of_control.learners) == ((1, 3, 4), (2, 5))
 
 
 def test_present_voters_stay_when_others_would_do_as_well() -> None:
     nodes = [node(n) for n in range(1, 7)]
-    wanted = desired(nodes, configuration([2, 3, 4, 5, 6]), everywhere=True)
+    wanted = choose_members(nodes, configuration([2, 3, 4, 5, 6]), everywhere=True)
     assert (wanted.voters, wanted.learners) == ((2, 3, 4, 5, 6), (1,))
 
 
 def test_no_vote_is_given_to_a_node_that_is_down() -> None:
     nodes = [node(1), node(2, liveness=Liveness.DOWN), node(3), node(4)]
-    assert desired(nodes, configuration([1]), everywhere=False).voters == (1, 3, 4)
-    assert desired(nodes, configuration([1, 2, 3]), everywhere=False).voters == (1, 2, 3), "but it keeps the one it has"
+    assert choose_members(nodes, configuration([1]), everywhere=False).voters == (1, 3, 4)
+    assert choose_members(nodes, configuration([1, 2, 3]), everywhere=False).voters == (1, 2, 3), (
+        "but it keeps the one it has"
+    )
 
 
 def test_steps_follow_one_after_another() -> None:
@@ -204,7 +206,7 @@ def test_every_growth_ends_where_it_should() -> None:
         nodes = [node(n, f"z{n % 3}") for n in range(1, count + 1)]
         present = configuration([1])
         for _ in range(100):
-            wanted = desired(nodes, present, everywhere=True)
+            wanted = choose_members(nodes, present, everywhere=True)
             everyone = ids(range(1, count + 1))
             found = next_step(
                 wanted,
@@ -221,7 +223,7 @@ def test_every_growth_ends_where_it_should() -> None:
                 break
             present = apply(present, found)
         voters = {m.node for m in present.voters()}
-        assert voters == set(desired(nodes, present, everywhere=True).voters)
+        assert voters == set(choose_members(nodes, present, everywhere=True).voters)
         assert len(present.members) == count
         assert len(voters) == voters_wanted(count)
 
@@ -257,7 +259,7 @@ def settled(
             members=tuple(Member(node=NodeId(n), replica=ReplicaId(n), role=role) for n, role in roles.items())
         )
         seen = LeaderView(leader=leader, configuration=present, caught_up=up, missing=(), reachable=up, admissible=up)
-        found = next_step(desired(nodes, present, everywhere=False, witnesses=witnesses), seen)
+        found = next_step(choose_members(nodes, present, everywhere=False, witnesses=witnesses), seen)
         if found is None:
             return roles
         leader = found.hand_over or leader

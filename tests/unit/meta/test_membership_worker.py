@@ -240,13 +240,13 @@ async def test_node_that_did_not_answer_is_tried_again_soon_and_then_ever_later(
 def test_rest_doubles_once_when_many_groups_are_refused_together() -> None:
     clock, node = ManualClock(), NodeId(2)
     refusals = Refusals(clock)
-    refusals.note(node)
+    refusals.start_backoff(node)
     clock.advance(STARTING_SECONDS)
     for _ in range(8):
-        refusals.note(node)
-    assert refusals.lasts(node)
+        refusals.start_backoff(node)
+    assert refusals.is_backing_off(node)
     clock.advance(2 * REFUSED_SECONDS_MIN)
-    assert not refusals.lasts(node)
+    assert not refusals.is_backing_off(node)
 
 
 async def test_operator_s_pin_is_worked_towards_and_not_undone() -> None:

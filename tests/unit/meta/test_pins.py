@@ -11,7 +11,7 @@ import pytest
 from dwd.base.errors import AlreadyExists, Corrupt, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
 from dwd.meta.core import pins
-from dwd.meta.core.membership import outstanding, wanted
+from dwd.meta.core.membership import compute_target_members, list_pending_changes
 from dwd.meta.core.pins import Pin
 from dwd.raft.core.types import Configuration, Member, MemberRole
 from tests.support.fakes.meta_group import ONE_SHARD
@@ -79,7 +79,7 @@ def test_verbs_are_refused_when_they_make_no_sense() -> None:
         (lambda: pins.demote(base, node(3), name="n3"), AlreadyExists),
         (lambda: pins.promote(base, node(9), name="n9"), NotFound),
         (lambda: pins.remove(base, node(9), name="n9"), NotFound),
-        (lambda: pins.role_named("boss"), InvalidArgument),
+        (lambda: pins.parse_member_role("boss"), InvalidArgument),
         (lambda: pins.remove(pin(CONTROL_GROUP, v="12"), node(2), name="n2"), SafetyRefused),
     ):
         with pytest.raises(kind):
@@ -92,7 +92,7 @@ def test_listener_of_control_may_be_added_as_a_voter() -> None:
 
 def judged(before: dict[str, str], after: dict[str, str], up: str = "123456789", *, force: bool = False) -> Any:
     reachable = frozenset(NodeId(int(n)) for n in up)
-    return pins.judge(configuration(before), pin(**after), reachable=reachable, force=force)
+    return pins.check_membership_change(configuration(before), pin(**after), reachable=reachable, force=force)
 
 
 def test_change_is_refused_when_those_who_answer_would_be_no_quorum() -> None:
@@ -126,17 +126,17 @@ def topology(setting: str, nodes: int) -> Any:
 
 def test_pinned_members_are_wanted_as_far_as_their_nodes_are_there() -> None:
     text = pins.encode_pin(pin(v="129", l="3", w="4"))
-    found = wanted(topology(text, 4), GROUP, configuration({"v": "1"}))
+    found = compute_target_members(topology(text, 4), GROUP, configuration({"v": "1"}))
     assert (found.voters, found.learners, found.witnesses) == ((1, 2), (3,), (4,))
-    control = wanted(topology(text, 6), CONTROL_GROUP, configuration({"v": "1"}))
+    control = compute_target_members(topology(text, 6), CONTROL_GROUP, configuration({"v": "1"}))
     assert (control.voters, control.learners, control.witnesses) == ((1, 2), (3, 5, 6), (4,))
 
 
 def test_what_is_outstanding_is_told_member_by_member() -> None:
-    found = wanted(topology(pins.encode_pin(pin(v="12", l="3")), 4), GROUP, configuration({"v": "1"}))
-    assert outstanding(found, configuration({"v": "13", "l": "2", "w": "4"})) == (
+    found = compute_target_members(topology(pins.encode_pin(pin(v="12", l="3")), 4), GROUP, configuration({"v": "1"}))
+    assert list_pending_changes(found, configuration({"v": "13", "l": "2", "w": "4"})) == (
         (2, "will change from learner to voter"),
         (3, "will change from voter to learner"),
         (4, "will be removed"),
     )
-    assert outstanding(found, configuration({"v": "12", "l": "3"})) == ()
+    assert list_pending_changes(found, configuration({"v": "12", "l": "3"})) == ()

@@ -17,7 +17,7 @@ from dwd.meta.core.outcome import decode_outcome, encode_outcome
 from dwd.meta.core.proposal_batch import COMMANDS_MAX, encode_batch, split_batch
 from dwd.meta.core.receipt import BatchReceipt, Receipt
 from dwd.meta.core.shard.commands import PutObject
-from dwd.meta.core.shard.resharding.bounds import closed
+from dwd.meta.core.shard.resharding.bounds import make_closed_error
 from dwd.meta.proposer import EXPIRED
 from dwd.node.gateway_workers.worker.proposals import BATCH_BYTES, ProposalBatcher
 from dwd.raft.host.proposals import Proposals
@@ -79,8 +79,8 @@ async def test_batch_ends_at_its_limits_and_at_a_distant_deadline(daemon: Daemon
     [
         (Busy("test.busy", "busy"), Busy),
         (ValueError("a bug"), OutcomeUnknown),
-        ((closed(SHARD), False), WrongShard),
-        ((closed(SHARD), True), OutcomeUnknown),
+        ((make_closed_error(SHARD), False), WrongShard),
+        ((make_closed_error(SHARD), True), OutcomeUnknown),
         ((BatchReceipt(outcomes=pack_list([encode_outcome(Conflict(EXPIRED, "gone"))] * 2)), True), OutcomeUnknown),
     ],
 )

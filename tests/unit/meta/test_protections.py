@@ -17,8 +17,8 @@ from dwd.meta.core.control.replication.commands import LearnCharter, ListAccount
 from tests.support.fakes.protected_regions import Control, exchange, regions_of
 
 PHI, HIPAA = DataClass.PHI, "compliance.hipaa@bucket/bkt"
-LABELLED = partial(changes.labelled, at=Selector(), data_class=PHI, lower=False)
-UNLABELLED = partial(changes.labelled, at=Selector(), data_class=None, lower=True)
+LABELLED = partial(changes.apply_label, at=Selector(), data_class=PHI, lower=False)
+UNLABELLED = partial(changes.apply_label, at=Selector(), data_class=None, lower=True)
 
 
 @pytest.fixture
@@ -61,10 +61,10 @@ def test_every_concurrent_change_holds_and_of_retentions_the_longest(pair: list[
         retain(region, seconds)
     release(eu, "released")
     found = agreed(pair)
-    assert (holds(found), found.seconds_of(PHI)) == (["a", "b"], 900)
+    assert (holds(found), found.retention_seconds(PHI)) == (["a", "b"], 900)
     assert eu.ends() == us.ends() == ["The hold released on phi ended for bucket bkt"]
     retain(us, 60)
-    assert agreed(pair).seconds_of(PHI) == 60
+    assert agreed(pair).retention_seconds(PHI) == 60
 
 
 def test_release_ends_only_the_hold_that_it_has_seen(pair: list[Control]) -> None:
@@ -81,7 +81,7 @@ def test_label_stays_when_its_class_was_put_on_hold_meanwhile(pair: list[Control
     place(pair[0], "case", name)
     pair[1].edit("bkt", UNLABELLED)
     found = agreed(pair)
-    assert found.hold_on(found.of("key", {}))
+    assert found.hold_on(found.classes_of("key", {}))
 
 
 def test_label_stays_when_a_hold_for_all_buckets_has_met_it_in_a_third_region(tmp_path: Path) -> None:
@@ -111,7 +111,7 @@ def test_what_is_for_all_buckets_reaches_one_that_was_classified_meanwhile(pair:
     us.create("new")
     us.edit("new", LABELLED)
     found = agreed(pair, "new")
-    assert (holds(found), found.seconds_of(PHI), agreed(pair).seconds_of(PHI)) == (["case"], 900, 60)
+    assert (holds(found), found.retention_seconds(PHI), agreed(pair).retention_seconds(PHI)) == (["case"], 900, 60)
     assert all({"object-lock", "versioning"} <= one.documents("new").keys() for one in pair)
     us.create("third")
     us.edit("third", LABELLED)
@@ -165,7 +165,11 @@ def test_region_below_version_19_loses_and_ends_nothing(tmp_path: Path) -> None:
         assert holds(eu.classes("bkt")) == ["a", "b", "c", "old"]
         us.raise_to(19)
         index = us.machine.position().index
-        us.merge(*us.reader.inside(lambda r: [shared.unshown(r, one) for one in shared.names(r)], index_min=index))
+        us.merge(
+            *us.reader.run_in_transaction(
+                lambda r: [shared.find_unapplied_account(r, one) for one in shared.names(r)], index_min=index
+            )
+        )
         assert (us.classes("bkt"), us.setting("compliance.soc2")) == (eu.classes("bkt"), "on")
         release(us, "b")
         assert holds(agreed(both)) == ["a", "c", "old"]

@@ -15,5 +15,5 @@ async def test_watch_goes_on_when_control_is_only_busy(monkeypatch: pytest.Monke
     monkeypatch.setattr(quorum_watch, "AGAIN_SECONDS", 0)
     meta = AsyncMock()
     meta.read.side_effect = [Busy("raft.reads_full", "too many reads"), None, Unavailable("meta.no_leader", "nobody")]
-    await quorum_watch.until_quorum_is_lost(meta, ManualClock())
+    await quorum_watch.wait_for_quorum_loss(meta, ManualClock())
     assert meta.read.await_count == 3

@@ -327,20 +327,20 @@ def test_follower_of_the_feed_misses_nothing_in_a_split_and_a_merge(run: Any) ->
     async def unheard(store: Store) -> set[str]:
         found = set()
         for group, kept in zip(store.site.shards, await store.ask_all(GetCursor(bucket="", name="hook")), strict=True):
-            query = queries.ChangesPage(after=(cursors.decode_place(kept.value) or (LogIndex(0),))[0])
+            query = queries.ChangesPage(after=(cursors.decode_feed_position(kept.value) or (LogIndex(0),))[0])
             found |= {one.key for one in (await store.meta.read_group(group, query, deadline=1e9)).changes}
         return found
 
     async def story(store: Store) -> None:
         await store.put("heard")
-        place = cursors.encode_place(store.meta.position(GroupId(1)), store.site.stamp)
+        place = cursors.encode_feed_position(store.meta.position(GroupId(1)), store.site.stamp)
         store.site.apply(GroupId(1), SetCursor(bucket="", name="hook", value=place))
         await store.put(LEFT), await store.put(RIGHT)
         store.split()
         assert await unheard(store) == {LEFT, RIGHT}
         for _ in range(3):
             await store.put("b")
-        place = cursors.encode_place(store.meta.position(GroupId(2)), store.site.stamp)
+        place = cursors.encode_feed_position(store.meta.position(GroupId(2)), store.site.stamp)
         store.site.apply(GroupId(2), SetCursor(bucket="", name="hook", value=place))
         store.merge()
         assert await unheard(store) - {LEFT, "b"} == {RIGHT}
@@ -585,8 +585,8 @@ def test_foreign_blocks_are_looked_for_in_every_answer_that_has_blocks() -> None
         assert ways == ([foreign_blocks.WAYS[kind]] if kind in foreign_blocks.WAYS else []), kind
         return bool(ways)
 
-    without = {"ClaimedAnswer": ClaimedAnswer, "FeedAnswer": codec.answer_of(FeedPage)}  # its parcels have none
-    answers = {codec.answer_of(query) for query in codec._QUERIES} - set(without.values())
+    without = {"ClaimedAnswer": ClaimedAnswer, "FeedAnswer": codec.reply_type_of(FeedPage)}  # its parcels have none
+    answers = {codec.reply_type_of(query) for query in codec._QUERIES} - set(without.values())
     assert sum(map(leads_to_blocks, answers)) == 5
 
 

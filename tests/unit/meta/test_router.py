@@ -196,7 +196,7 @@ async def test_nobody_waits_for_a_leader_when_the_node_stops() -> None:
         tasks.spawn(asking.answer(GROUP, HeadObject(bucket="b", key="k"), deadline=soon(60)), name="answer"),
     ]
     await asyncio.sleep(0)
-    asking.leave(0.1)
+    asking.begin_shutdown(0.1)
     async with asyncio.timeout(5):
         for task in waiting:
             with pytest.raises(Unavailable):

@@ -57,7 +57,7 @@ def test_least_recently_used_session_is_forgotten_when_the_table_is_full() -> No
     table = Sessions()
     for number in range(SESSIONS_MAX):
         table.register(number + 1, LogIndex(number))
-    table.recall(1, 0, 0, LogIndex(SESSIONS_MAX))
+    table.find_outcome(1, 0, 0, LogIndex(SESSIONS_MAX))
     table.register(1 << 40, LogIndex(SESSIONS_MAX + 1))
     assert set(table._removed) == {2}
 

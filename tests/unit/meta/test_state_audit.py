@@ -141,7 +141,7 @@ async def test_all_record_the_same_when_nothing_is_wrong(tmp_path: Path) -> None
         assert None not in recorded
         for auditor in auditors.values():
             await auditor.scan_all()
-            assert auditor.audit.rot_of(SHARD) is None
+            assert auditor.audit.get_corruption(SHARD) is None
         await settle(auditors)
         assert not any(a.rescans for a in auditors.values())
 
@@ -153,14 +153,14 @@ async def test_follower_gets_the_leaders_state_when_a_row_of_it_rots(tmp_path: P
         await rot(wrong)
         assert await etag(wrong) == "rot"
         await wrong.scan_all()
-        assert wrong.audit.rot_of(SHARD)
+        assert wrong.audit.get_corruption(SHARD)
         await settle(auditors)
         assert await etag(wrong) == "e"
         assert wrong.node.host.status(SHARD).replica == replica
         await settle(auditors)
         assert wrong.rescans == 1
         await wrong.scan_all()
-        assert wrong.audit.rot_of(SHARD) is None
+        assert wrong.audit.get_corruption(SHARD) is None
 
 
 async def test_new_state_is_scanned_when_its_quarantine_ends_between_two_looks(tmp_path: Path) -> None:

@@ -7,18 +7,18 @@ from pathlib import Path
 
 from dwd.base.errors import AlreadyExists
 from dwd.meta.core import stored_texts
-from dwd.meta.core.stored_texts import reworded_error, reworded_event
+from dwd.meta.core.stored_texts import reword_error, reword_event
 
 
 def test_refusal_is_reworded_and_keeps_its_class_code_and_fields() -> None:
-    error = reworded_error(AlreadyExists("user.exists", "there is a user a{1} already", user="a"))
+    error = reword_error(AlreadyExists("user.exists", "there is a user a{1} already", user="a"))
     assert (type(error), error.code, error.fields) == (AlreadyExists, "user.exists", {"user": "a"})
     assert error.message == "user a{1} already exists"
 
 
 def test_event_is_reworded_only_for_its_own_kind() -> None:
-    assert reworded_event("node.down", "n2 stopped answering") == "n2 stopped responding"
-    assert reworded_event("node.up", "n2 stopped answering") == "n2 stopped answering"
+    assert reword_event("node.down", "n2 stopped answering") == "n2 stopped responding"
+    assert reword_event("node.up", "n2 stopped answering") == "n2 stopped answering"
 
 
 def test_stored_templates_are_still_written_by_the_code() -> None:

@@ -31,7 +31,7 @@ def free_pages(shard: Group) -> None:
 
 
 async def test_idle_database_shrinks_when_a_long_read_has_ended(shard: Group) -> None:
-    with shard.machine.writing("testing") as (connection, _):
+    with shard.machine.borrow_connection("testing") as (connection, _):
         connection.set_busy_timeout(0)
     reader = database.connect_reader(shard.machine.live.path, vfs="")
     reader.execute("BEGIN")

@@ -122,7 +122,7 @@ class Client:
     @property
     def view(self) -> Any:
         control = self.groups[CONTROL_GROUP]
-        rows = control.reader.inside(deleting_buckets, index_min=control.machine.position().index)
+        rows = control.reader.run_in_transaction(deleting_buckets, index_min=control.machine.position().index)
         return SimpleNamespace(deleting_buckets=lambda: rows, topology=lambda: SimpleNamespace(shard_map=ONE_SHARD))
 
     def leads(self, group: GroupId) -> bool:

@@ -20,10 +20,10 @@ async def test_node_is_caught_up_only_when_it_has_applied_what_it_missed(tmp_pat
         await cluster.put("missed", "1")
         await away.start()
         check = CatchUpCheck(away.host, SystemClock())
-        assert "catching up in 1 of its groups" in check.why_not()
+        assert "catching up in 1 of its groups" in check.why_not_ready()
         async with asyncio.timeout(60):
             await check.run(lambda: True)
-        assert (check.why_not(), away.value("missed")) == ("", "1")
+        assert (check.why_not_ready(), away.value("missed")) == ("", "1")
 
 
 async def test_group_is_given_up_when_it_has_no_leader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -37,4 +37,4 @@ async def test_group_is_given_up_when_it_has_no_leader(tmp_path: Path, monkeypat
         check = CatchUpCheck(alone.host, SystemClock())
         async with asyncio.timeout(60):
             await check.run(lambda: True)
-        assert check.why_not() == ""
+        assert check.why_not_ready() == ""

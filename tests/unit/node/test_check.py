@@ -18,7 +18,7 @@ from dwd.node.cli import app
 from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.paths import claim_data, paths_of
-from dwd.node.setup.check import faults_of
+from dwd.node.setup.check import find_config_faults
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
@@ -42,7 +42,7 @@ def settings_of(root: Path, s3_port: int = 0) -> Settings:
 
 
 def places(settings: Settings) -> list[str]:
-    return [fault.path for fault in faults_of(settings, OsFiles(), clock=SystemClock())]
+    return [fault.path for fault in find_config_faults(settings, OsFiles(), clock=SystemClock())]
 
 
 def own(paths: Paths) -> tuple[ClusterId, NodeId]:
@@ -91,7 +91,7 @@ def test_data_of_another_node_are_a_fault(tmp_path: Path) -> None:
             **{f"DWD_LISTEN_{name}": "127.0.0.1:0" for name in ("GRPC", "ADMIN", "S3")},
         },
     )
-    (fault,) = faults_of(mixed, OsFiles(), clock=SystemClock())
+    (fault,) = find_config_faults(mixed, OsFiles(), clock=SystemClock())
     assert fault.path == "node.data_dir"
     assert "belongs to node" in fault.message
     assert fault.hint

@@ -47,7 +47,7 @@ def test_a_device_is_read_written_and_placed_when_its_state_allows(
     changes: dict[str, Any], health: DeviceHealth, writable: bool, placed: bool
 ) -> None:
     view = view_of(**changes)
-    assert (view.health, view.writable, view.placed) == (health, writable, placed)
+    assert (view.health, view.writable, view.is_placeable) == (health, writable, placed)
 
 
 def test_a_device_lies_where_its_node_does_unless_it_says_otherwise() -> None:

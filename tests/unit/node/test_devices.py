@@ -103,7 +103,9 @@ class Site:
         common = {"node": node, "meta": self, "clock": self.clock}
         self.workers = (
             DeviceMembership(**common, monitor=self.monitor, can_rebuild=self.can_rebuild),
-            AnnounceWorker(**common, **PLACE, devices=self.devices.local, believe=self.devices.believe),
+            AnnounceWorker(
+                **common, **PLACE, devices=self.devices.describe_devices, believe=self.devices.clear_suspicion
+            ),
         )
         if settle:
             await self.settle()
@@ -442,4 +444,4 @@ async def test_devices_open_without_a_monitor_as_in_1_2(site, d0):
     site.stack.push_async_callback(host.close)
     devices = await open_devices(setup, opener)
     assert [opened.id for opened in devices.open_devices()] == [device]
-    assert await opener.is_back(opener.slots[0])
+    assert await opener.has_marker(opener.slots[0])

@@ -115,7 +115,7 @@ def test_somebody_may_call_each_method_and_what_changes_is_not_for_readers(metho
 def test_each_kind_of_caller_may_call_exactly_its_methods(method: str, role: Role) -> None:
     membership = Membership(NodeId(1), {})
     membership.update(members(1, 2))
-    membership.admit_operators(operator(role))
+    membership.update_operators(operator(role))
     found = {kind for kind in PeerKind if allowed(membership, peer(kind, 2 if kind is PeerKind.NODE else None), method)}
     if method in INNER:
         assert found == {PeerKind.NODE}
@@ -152,7 +152,7 @@ def test_each_kind_of_caller_may_call_exactly_its_methods(method: str, role: Rol
 )
 def test_roles_are_what_they_are_called(role: Role, may: tuple[str, ...], may_not: tuple[str, ...]) -> None:
     membership = Membership(NodeId(1), {})
-    membership.admit_operators(operator(role))
+    membership.update_operators(operator(role))
     for method in may:
         membership.check(peer(PeerKind.OPERATOR), PREFIX + method)
     for method in may_not:
@@ -162,7 +162,7 @@ def test_roles_are_what_they_are_called(role: Role, may: tuple[str, ...], may_no
 
 def test_refusal_names_the_roles_that_may() -> None:
     membership = Membership(NodeId(1), {})
-    membership.admit_operators(operator(Role.AUDITOR))
+    membership.update_operators(operator(Role.AUDITOR))
     with pytest.raises(PermissionDenied, match="the role auditor is not allowed to call PutObject") as refused:
         membership.check(peer(PeerKind.OPERATOR), PREFIX + "Admin/PutObject")
     assert "admin or operator" in refused.value.hint
@@ -178,10 +178,10 @@ def test_refusal_names_the_roles_that_may() -> None:
 )
 def test_operator_who_is_not_in_force_may_call_nothing(known: OperatorsAnswer, code: str) -> None:
     membership = Membership(NodeId(1), {})
-    membership.admit_operators(operator(key=b"mine"))
+    membership.update_operators(operator(key=b"mine"))
     membership.check(peer(PeerKind.OPERATOR, key=b"mine"), PREFIX + "Admin/ClusterStatus")
-    assert membership.admit_operators(known)
-    assert not membership.admit_operators(known), "nothing new"
+    assert membership.update_operators(known)
+    assert not membership.update_operators(known), "nothing new"
     for method in LISTED:
         with pytest.raises(PermissionDenied) as refused:
             membership.check(peer(PeerKind.OPERATOR, key=b"mine"), method)
@@ -190,7 +190,7 @@ def test_operator_who_is_not_in_force_may_call_nothing(known: OperatorsAnswer, c
 
 def test_every_operator_is_an_admin_while_control_is_of_a_version_without_operators() -> None:
     membership = Membership(NodeId(1), {})
-    membership.admit_operators(OperatorsAnswer(operators=(), known=False))
+    membership.update_operators(OperatorsAnswer(operators=(), known=False))
     assert membership.role_of(peer(PeerKind.OPERATOR)) is Role.ADMIN
 
 
@@ -250,11 +250,11 @@ def test_removed_nodes_are_named_when_members_change() -> None:
 
 def test_newcomer_learns_addresses_until_it_has_its_own_copy_of_control() -> None:
     membership = Membership(NodeId(1), {NodeId(7): "h7:1"})
-    assert membership.introduce({NodeId(8): "h8:1"})
+    assert membership.add_addresses({NodeId(8): "h8:1"})
     assert membership.addresses() == {7: "h7:1", 8: "h8:1"}
-    assert not membership.introduce({NodeId(8): "h8:1"})
+    assert not membership.add_addresses({NodeId(8): "h8:1"})
     membership.update(members(1, 2))
-    assert not membership.introduce({NodeId(8): "h8:1"})
+    assert not membership.add_addresses({NodeId(8): "h8:1"})
     with pytest.raises(NotFound):
         membership.address(NodeId(8))
 
@@ -283,7 +283,7 @@ def test_operators_may_only_look_and_recover_when_the_copy_of_control_is_stale()
     def stale() -> None:
         raise Unavailable("meta.control_stale", "too old to go by")
 
-    membership.go_by(stale)
+    membership.set_freshness_check(stale)
     who = peer(PeerKind.OPERATOR)
     for method, access in METHODS.items():
         if access.roles and access.without_control:
@@ -306,7 +306,7 @@ def test_a_nodes_own_word_is_called_before_control_knows_it_and_kept_until_contr
     hints.learn(Hint(node=NodeId(2), address="elsewhere:7400", incarnation=3))
     assert membership.address(NodeId(2)) == "elsewhere:7400"
     assert membership.addresses()[NodeId(2)] == "elsewhere:7400"
-    assert membership.committed()[NodeId(2)] == before
+    assert membership.get_committed_addresses()[NodeId(2)] == before
     membership.update(members(1))
     with pytest.raises(NotFound):
         membership.address(NodeId(2))

@@ -21,7 +21,7 @@ from dwd.blocks.devices.volumes import index
 from dwd.features.metrics import archive
 from dwd.features.upgrade.offline.catalogue import OFFLINE
 from dwd.features.upgrade.offline.definitions import Catalogue
-from dwd.meta.core.command_versions import too_early
+from dwd.meta.core.command_versions import version_needed_error
 from dwd.node.cli import app
 from dwd.node.config.load import load
 from dwd.node.data_dir import formats
@@ -120,7 +120,7 @@ def test_table_of_formats_names_every_module_that_declares_one() -> None:
 def test_released_migrations_are_as_they_were_and_lead_to_formats_that_are_read() -> None:
     assert {one.number: one.checksum for one in OFFLINE.descriptions} == RELEASED_CHECKSUMS
     for scope, read in ((Scope.DEVICE_INDEX, index.FORMATS), (Scope.ARCHIVE, archive.FORMATS)):
-        assert read[1:] == tuple(one.format for one in OFFLINE.of(scope))
+        assert read[1:] == tuple(one.format for one in OFFLINE.list_for_scope(scope))
 
 
 def test_trial_opens_everything_and_changes_nothing_when_a_release_left_it(golden: Golden) -> None:
@@ -228,5 +228,5 @@ def test_data_opens_when_it_is_two_series_behind(golden: Golden) -> None:
 
 
 def test_gate_says_how_it_opens_when_a_feature_is_used_too_early() -> None:
-    assert too_early("that", NOW).hint.endswith(f"dwd {THIS_SERIES.name}, then run `dwctl upgrade finalize`")
-    assert "automatically" in too_early("that", FIRST.version).hint
+    assert version_needed_error("that", NOW).hint.endswith(f"dwd {THIS_SERIES.name}, then run `dwctl upgrade finalize`")
+    assert "automatically" in version_needed_error("that", FIRST.version).hint

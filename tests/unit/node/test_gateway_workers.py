@@ -22,7 +22,7 @@ from dwd.base.ids import CONTROL_GROUP, BlockId, DeviceId, GroupId, LayoutEpoch
 from dwd.base.policy import Tier
 from dwd.base.replication import Consistency, RpoGuard
 from dwd.base.slo.meter import Count, SloMeter
-from dwd.base.slo.objectives import of_tier
+from dwd.base.slo.objectives import default_objectives
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.leftovers import Leftovers
 from dwd.blocks.reports import Report, Reports
@@ -31,7 +31,7 @@ from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.store.guest import GuestDatabases
 from dwd.meta.store.meter import Meter
-from dwd.net.http.sockets import listening_sockets
+from dwd.net.http.sockets import open_listening_sockets
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.node.gateway_workers.change_counters import ChangeCounters, CounterReader
 from dwd.node.gateway_workers.daemon.forwarded_requests import ForwardedRequests
@@ -57,7 +57,7 @@ CLOCK = SystemClock()
 
 @asynccontextmanager
 async def line_to(handlers: Handlers) -> AsyncIterator[tuple[IpcClient, Tasks]]:
-    near, far = [await SocketCarrier.over(one) for one in socket.socketpair()]
+    near, far = [await SocketCarrier.from_socket(one) for one in socket.socketpair()]
     async with Tasks("line", log_defect) as tasks:
         _ = tasks.spawn(answer_calls(far, handlers, CLOCK, tasks), name="calls")
         yield IpcClient(near, CLOCK, tasks), tasks
@@ -160,19 +160,19 @@ async def test_rate_limit_is_exact_when_requests_share_a_call() -> None:
 def test_board_shows_each_change_once_and_everything_for_a_new_database() -> None:
     with closing(ChangeCounters()) as board:
         reader = CounterReader(board.descriptor)
-        board.post(frozenset({Part.USERS}), 0)
+        board.increment(frozenset({Part.USERS}), 0)
         assert (reader.look(), reader.look()) == (frozenset({Part.USERS}), None)
-        board.post(frozenset(), 7)
+        board.increment(frozenset(), 7)
         assert (reader.look(), reader.live) == (frozenset(Part), 7)
 
 
 async def test_shared_port_is_refused_to_a_second_daemon() -> None:
-    first, second = await listening_sockets("127.0.0.1", 0, 8, copies=2)
+    first, second = await open_listening_sockets("127.0.0.1", 0, 8, copies=2)
     with first, second:
         assert first.getsockname() == second.getsockname()
         for copies in (1, 2):
             with pytest.raises(OSError, match="in use"):
-                await listening_sockets("127.0.0.1", first.getsockname()[1], 8, copies=copies)
+                await open_listening_sockets("127.0.0.1", first.getsockname()[1], 8, copies=copies)
 
 
 async def test_request_is_left_to_the_daemon_when_it_may_need_another_region(
@@ -184,10 +184,12 @@ async def test_request_is_left_to_the_daemon_when_it_may_need_another_region(
         name = view.buckets()[0].name
 
         def plain(operation: Operation = Operation.GET_OBJECT, headers: dict[str, str] | None = None) -> bool:
-            return Triage(view, databases).is_plain(parse_head("GET", f"/{name}/k", headers or {}, ()), operation)
+            return Triage(view, databases).can_handle_locally(
+                parse_head("GET", f"/{name}/k", headers or {}, ()), operation
+            )
 
         assert not plain()
-        databases.follow_all({CONTROL_GROUP: (1, 1)})
+        databases.update_replicas({CONTROL_GROUP: (1, 1)})
         assert plain()
         assert not plain(Operation.COPY_OBJECT)
         assert not plain(headers={"x-dwd-consistency": "quorum"})
@@ -208,13 +210,13 @@ async def test_request_is_left_to_the_daemon_when_it_may_need_another_region(
 
 def test_reports_leftovers_and_reads_of_a_worker_reach_those_of_the_daemon() -> None:
     worker, daemon = Meter(), Meter()
-    worker.answered(GroupId(1), HeadObject(bucket="b", key="ü"), 0.5)
+    worker.record_query(GroupId(1), HeadObject(bucket="b", key="ü"), 0.5)
     traffic = worker.take()
     block = BlockId(b"\xff" * 16)
     stored = StoredBlock(block=block, profile="rs-4-2", length=9, crc32c=1, layout_epoch=LayoutEpoch(1))
     report = Report(block=stored, owner=Owner(bucket="b", key="ü"), indexes=frozenset({1, 4}), cause="missing")
     meter = SloMeter()
-    meter.follow(of_tier(Tier.SMB))
+    meter.set_objectives(default_objectives(Tier.SMB))
     found = WorkerReport(
         metrics=Increments(),
         log=NewLines(lines=[], warnings=[]),
@@ -231,7 +233,7 @@ def test_reports_leftovers_and_reads_of_a_worker_reach_those_of_the_daemon() -> 
     databases = SimpleNamespace(meter=daemon)
     node: Any = SimpleNamespace(reports=Reports(), leftovers=Leftovers(), host=None, client=None, databases=databases)
     node.meter = meter
-    WorkerRpcHandler(node, node, node, node, node, node, await_first_check=node).take(
+    WorkerRpcHandler(node, node, node, node, node, node, await_first_check=node).apply_report(
         WorkerReport.model_validate_json(found.encode())
     )
     assert daemon.take() == traffic != {}

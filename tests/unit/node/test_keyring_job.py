@@ -75,9 +75,9 @@ def ring_of(node: JobNode) -> Keyring:
             assert row is not None
             found = decrypt_keyring(pair(node.id), row.sealed_keyring)
             if found.active_version >= ring.active_version:
-                ring.adopt(found)
+                ring.replace_keys(found)
 
-        ring.when_missing(refresh)
+        ring.set_refresh_callback(refresh)
     return rings[node.id]
 
 
@@ -153,10 +153,10 @@ def check(cluster: JobCluster, _row: JobRow) -> None:
             box = WrappingKey(bytes([number]) * 32).wrap(WRAPPED, b"owner")
             assert buckets.open(bucket.name, bucket.sealed_key).unwrap(box, b"owner") == WRAPPED
         OpenedKeys(ring, purpose=NAMED_PURPOSE).open("payroll", keys.named_keys(tx)[0].sealed_key)
-        (secret,) = keys.boxes(tx, ListBoxes(kind=BoxKind.RECORD)).boxes
+        (secret,) = keys.list_secrets(tx, ListBoxes(kind=BoxKind.RECORD)).boxes
         assert ring.for_purpose(RECORD_PURPOSE).open(secret.box, context=b"r") == WRAPPED
     for kind in BoxKind:
-        assert {box_version(one.box) for one in keys.boxes(tx, ListBoxes(kind=kind)).boxes} == {2}
+        assert {box_version(one.box) for one in keys.list_secrets(tx, ListBoxes(kind=kind)).boxes} == {2}
 
 
 @pytest.mark.slow
@@ -166,7 +166,7 @@ def test_keys_are_rotated_once_when_the_runner_dies_or_sleeps_at_any_moment() ->
 
 
 def rotated(cluster: JobCluster) -> Keyring:
-    ring = Keyring(FIRST, active=1).rotated()
+    ring = Keyring(FIRST, active=1).with_new_key()
     from dwd.meta.core.control.commands import RotateKeyring  # noqa: PLC0415
     from dwd.meta.core.control.rows import SealedRing  # noqa: PLC0415
 
@@ -209,16 +209,16 @@ def test_views_follow_and_old_boxes_open_until_the_old_key_is_retired() -> None:
     ring = Keyring(FIRST, active=1)
     view = ring.for_purpose("x")
     old = view.seal(b"plain", context=b"c")
-    newer = ring.rotated()
-    ring.adopt(newer)
+    newer = ring.with_new_key()
+    ring.replace_keys(newer)
     assert box_version(view.seal(b"y", context=b"c")) == 2
     assert view.open(old, context=b"c") == b"plain"
     fresh = Keyring(FIRST, active=1).for_purpose("x")
     with pytest.raises(VersionRefused):
         fresh.open(view.seal(b"z", context=b"c"), context=b"c")
-    fresh.when_missing(lambda: fresh.adopt(newer))
+    fresh.set_refresh_callback(lambda: fresh.replace_keys(newer))
     assert fresh.open(view.seal(b"z", context=b"c"), context=b"c") == b"z"
-    alone = newer.retired().for_purpose("x")
+    alone = newer.without_old_keys().for_purpose("x")
     with pytest.raises(VersionRefused):
         alone.open(old, context=b"c")
     with pytest.raises(Corrupt):

@@ -187,7 +187,7 @@ async def test_delete_waits_for_one_copy_when_the_other_disk_hangs(
         hung, healthy = node.list_current()
         monkeypatch.setattr(CopyDirectory, "_execute", hang)
         await node.add_user("ann")
-        await node.copy.allow_delete(0)
+        await node.copy.wait_until_deletable(0)
         assert node.list_current() == [healthy]
         thawed.set()
 
@@ -207,7 +207,7 @@ async def test_deletes_are_refused_while_no_copy_is_written_unless_space_is_lack
             await node.work_until(lambda: len(node.copy.status.errors) == 3)
             node.clock.advance(6)
             assert node.copy.status.lag_seconds > 5
-            (outcome,) = await asyncio.gather(node.copy.allow_delete(0), return_exceptions=True)
+            (outcome,) = await asyncio.gather(node.copy.wait_until_deletable(0), return_exceptions=True)
             assert outcome is None if fault is NoSpace else isinstance(outcome, Busy)
         await node.catch_up()
         await node.work_until(lambda: not node.copy.status.errors)
@@ -230,7 +230,7 @@ async def test_deletes_go_ahead_when_a_required_snapshot_does_not_fit(
         await node.work_until(lambda: len(node.copy.status.errors) == 3)
         node.clock.advance(6)
         assert node.copy.status.lag_seconds > 5
-        await node.copy.allow_delete(0)
+        await node.copy.wait_until_deletable(0)
 
 
 async def test_newest_copy_wins_when_a_disk_was_unmounted_and_the_clock_went_back(node: CopiedNode) -> None:
@@ -339,8 +339,8 @@ async def test_copy_is_refused_when_nodes_have_joined_since(node: CopiedNode) ->
 async def test_fenced_node_starts_with_an_empty_data_dir(node: CopiedNode) -> None:
     async with node.run():
         await node.catch_up()
-        node.epochs.serve(holds=lambda: True, obey=lambda: asyncio.sleep(0), on_fenced=lambda _: None)
-        await node.epochs.judge(NodeId(2), 1)
+        node.epochs.set_callbacks(holds=lambda: True, obey=lambda: asyncio.sleep(0), on_fenced=lambda _: None)
+        await node.epochs.check_peer_epoch(NodeId(2), 1)
     shutil.rmtree(node.paths.data)
     search.require_nothing_to_restore(node.settings, FILES)
     with pytest.raises(NotFound, match="stopped keeping"):

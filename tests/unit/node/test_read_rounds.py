@@ -39,7 +39,7 @@ class Daemon:
         return ROUND.pack(await index, 7)
 
     async def start_worker(self) -> RoundClient:
-        near, far = [await SocketCarrier.over(end) for end in socket.socketpair()]
+        near, far = [await SocketCarrier.from_socket(end) for end in socket.socketpair()]
         self.sockets += [near, far]
         self._tasks.spawn(self._server.serve(far), name="reads")
         return RoundClient(near, self.databases.__setitem__, SystemClock(), self._tasks)

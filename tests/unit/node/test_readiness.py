@@ -36,7 +36,7 @@ def test_node_waits_for_a_layout_only_when_one_will_take_it_in() -> None:
             device=DeviceId(node), node=node, zone="", rack="", weight=1, health=DeviceHealth.UP, writable=writable
         )
 
-    layout = plan_layout([device(OTHER).placement()], epoch=LayoutEpoch(1))
+    layout = plan_layout([device(OTHER).to_layout_device()], epoch=LayoutEpoch(1))
     assert why_not_placed(layout, [device(OWN), device(OTHER)], OWN)
     assert not why_not_placed(layout, [device(OWN), device(OTHER)], OTHER)
     assert not why_not_placed(layout, [device(OWN, writable=False), device(OTHER)], OWN)

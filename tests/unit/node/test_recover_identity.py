@@ -17,7 +17,7 @@ from dwd.net.keys.keyring import Keyring, encrypt_keyring, new_keyring
 from dwd.net.keys.node_encryption import new_key_pair
 from dwd.net.pki import identity as identities
 from dwd.net.pki.authority import Authority, create_authority, encrypt_authority_key
-from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.pki.identity import Identity
 from dwd.net.pki.peers import load_certificate
 from dwd.net.pki.trust import authority_name
@@ -70,7 +70,7 @@ class Machine:
 def machine(settings: Settings, paths: Paths) -> Iterator[Machine]:
     clock = ManualClock()
     clock.set_unix_ms(START_MS)
-    authority, ring, request = create_authority(CLUSTER, clock=clock), new_keyring(), request_certificate()
+    authority, ring, request = create_authority(CLUSTER, clock=clock), new_keyring(), generate_key_and_csr()
     certificate = authority.sign_node(request.request, OWN, clock=clock)
     credential = Credential(
         cluster_id=CLUSTER, authority=authority.certificate, certificate=certificate, key=request.key

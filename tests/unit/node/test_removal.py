@@ -17,7 +17,7 @@ from dwd.meta.core.control.rows import RemovedNodeRow
 from dwd.node.membership.removal import (
     SILENCE_SECONDS,
     RemovalWorker,
-    refuse_removed,
+    removed_peer_error,
     require_not_removed,
     write_removed,
 )
@@ -73,7 +73,7 @@ async def test_a_silent_node_ends_when_one_of_those_it_knows_says_it_was_removed
     world.answers = dict.fromkeys(world.answers, Unavailable("x", "away"))
     await world.worker.work()
     assert world.told_by == [], "silence alone proves nothing"
-    world.answers[NodeId(6)] = refuse_removed(ME)
+    world.answers[NodeId(6)] = removed_peer_error(ME)
     for _ in range(5):
         await world.worker.work()
     assert set(world.told_by) == {NodeId(6)}

@@ -13,7 +13,7 @@ from dwd.meta.core.control.queries import Topology
 from dwd.net.keys.keyring import new_keyring
 from dwd.net.pki import identity as identities
 from dwd.net.pki.authority import create_authority, encrypt_authority_key
-from dwd.net.pki.credentials import load_private_key, request_certificate
+from dwd.net.pki.credentials import generate_key_and_csr, load_private_key
 from dwd.net.pki.trust import authority_name, bundle_of
 from dwd.node.identity.certificate import LEAVE_SECONDS_MAX
 from dwd.runtime.worker import Progress
@@ -51,9 +51,9 @@ async def test_what_runs_is_left_no_longer_than_the_old_certificate_lasts(world:
 
 
 async def test_a_certificate_of_long_ago_is_shortened(world: World) -> None:
-    request = request_certificate()
+    request = generate_key_and_csr()
     long = world.authority.sign_node(request.request, NodeId(1), clock=world.clock, lasting=timedelta(days=1_095))
-    await world.own.show(certificate=long, key=request.key)
+    await world.own.install(certificate=long, key=request.key)
     await world.worker().work()
     assert world.days_left() == pytest.approx(90, abs=0.1)
 
@@ -73,10 +73,10 @@ async def test_a_wrong_clock_dates_no_certificate(world: World) -> None:
     with pytest.raises(Unavailable) as caught:
         await worker.work()
     assert caught.value.code == "node.clock_off"
-    assert "clock is wrong" in world.own.standing().failing
+    assert "clock is wrong" in world.own.get_status().failing
     world.clock_status = RIGHT
     await worker.work()
-    assert world.own.standing().failing == ""
+    assert world.own.get_status().failing == ""
     assert world.days_left() == pytest.approx(90, abs=0.1)
 
 
@@ -99,8 +99,8 @@ async def test_failure_is_shown_without_a_secret_and_the_old_certificate_stays(w
     world.clock.advance(80 * DAY)
     with pytest.raises(Corrupt):
         await world.worker().work()
-    assert world.own.standing().failing
-    assert "PRIVATE" not in world.own.standing().failing
+    assert world.own.get_status().failing
+    assert "PRIVATE" not in world.own.get_status().failing
     assert world.own.identity == before
     assert world.own.check() == ""
     world.clock.advance(10 * DAY)
@@ -152,13 +152,13 @@ async def test_an_authority_that_control_names_is_trusted_beside_the_one_that_si
 async def test_after_a_recovery_the_cluster_is_met_first_and_the_certificate_begins_as_the_one_before(
     world: World,
 ) -> None:
-    request = request_certificate()
+    request = generate_key_and_csr()
     began = datetime.fromtimestamp(world.clock.unix_ms() // 1000, UTC)
     world.clock.advance(400 * DAY)
     for_a_day = world.authority.sign_node(
         request.request, NodeId(1), clock=world.clock, lasting=timedelta(days=1), since=began
     )
-    await world.own.show(certificate=for_a_day, key=request.key)
+    await world.own.install(certificate=for_a_day, key=request.key)
     world.recovered_since, world.fresh = began, False
     worker = world.worker()
     assert await worker.work() is Progress.THROTTLED

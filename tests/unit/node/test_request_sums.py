@@ -37,8 +37,8 @@ def count_uses(requests: list[Request]) -> tuple[Use, ...]:
 
 def report(requests: list[Request]) -> list[Request]:
     finished, middleware, reported = FinishedRequests(), Middleware(), list[Request]()
-    make_detector().plug(middleware)
-    finished.follow(middleware.sampling_secret)
+    make_detector().install(middleware)
+    finished.set_sampling_secret(middleware.sampling_secret)
     for request in requests:
         finished.add(request)
     while finished:

@@ -23,7 +23,7 @@ from tests.support.fakes.meta_nodes import CLOCK, running, soon
 NODE = NodeId(1)
 
 
-@pytest.mark.parametrize(("add", "arguments"), [(Leftovers().add, 2), (Reports().add, 4), (BadFragments().keep, 1)])
+@pytest.mark.parametrize(("add", "arguments"), [(Leftovers().add, 2), (Reports().add, 4), (BadFragments().enqueue, 1)])
 def test_queued_work_is_announced(add: Callable[..., None], arguments: int) -> None:
     changes.watch_next(waiter := MagicMock())
     add(*(MagicMock(), MagicMock(), 0, "scrub")[:arguments])
@@ -36,11 +36,11 @@ async def test_a_failed_device_or_a_dead_node_is_not_steady(tmp_path: Path) -> N
         await node.client.checkpoint(node.client.shards()[0], deadline=soon())
         state = SteadyState(node.host, node.client.view, [directory])
         directory.device.state = DeviceState.FAILED
-        assert not state.holds()
+        assert not state.is_steady()
         directory.device.state = DeviceState.OPEN
-        assert state.holds()
+        assert state.is_steady()
         await node.client.control(SetNodeLiveness(node=NODE, liveness=Liveness.DOWN), deadline=soon())
-        assert not state.holds()
+        assert not state.is_steady()
 
 
 async def test_an_applied_entry_is_announced_and_ends_the_sleep_of_upkeep(tmp_path: Path) -> None:

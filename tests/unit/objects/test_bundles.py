@@ -10,7 +10,7 @@ from unittest.mock import patch
 
 import pytest
 
-from dwd.api.admin.rpc.objects import neighbours
+from dwd.api.admin.rpc.objects import list_packed_objects
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, OutcomeUnknown
 from dwd.base.versions import NULL_VERSION, Versioning
 from dwd.blocks.healing.bundle_worker import BundleWorker
@@ -60,7 +60,7 @@ async def rewrite(node: ObjectNode, young_ms: int = -60_000) -> None:
 
 async def told(node: ObjectNode, key: str, block: str = "") -> admin_pb2.ListNeighboursReply:
     request = admin_pb2.ListNeighboursRequest(bucket="bkt", key=key, block=block)
-    return await neighbours(node.meta, request, deadline=soon())
+    return await list_packed_objects(node.meta, request, deadline=soon())
 
 
 @pytest.mark.parametrize(("level", "how"), [(0, {}), (1, SEALED)])

@@ -12,7 +12,7 @@ import pytest
 from dwd.base.errors import InvalidArgument, Unavailable
 from dwd.meta.core.control.commands import CreateUser
 from dwd.meta.core.control.documents import RULES
-from dwd.objects.core.content_rules import ContentRules, decode_rules, encode_rules, without
+from dwd.objects.core.content_rules import ContentRules, decode_rules, encode_rules, reset_rules
 from dwd.objects.core.content_validator import DOCUMENT_BYTES_MAX
 from dwd.objects.values import ObjectHeaders
 from tests.support.fakes.gateway import ALICE, Answer, Gateway, gateway
@@ -204,6 +204,6 @@ def test_rules_are_kept_as_a_document_and_taken_out_by_name() -> None:
     rules = ContentRules(bytes_max=5, types=("image/*",), key="a+", plain_keys=True, schema="{}")
     assert decode_rules(encode_rules(rules)) == rules
     assert encode_rules(ContentRules()) == b""
-    assert without(rules, ("types", "key", "schema")) == ContentRules(bytes_max=5, plain_keys=True)
+    assert reset_rules(rules, ("types", "key", "schema")) == ContentRules(bytes_max=5, plain_keys=True)
     with pytest.raises(InvalidArgument, match="unknown rule 'size'"):
-        without(rules, ["size"])
+        reset_rules(rules, ["size"])

@@ -15,11 +15,11 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.work import finish
 from dwd.objects.core.checksums import (
     checksum_text,
-    composite,
-    full_object,
+    composite_checksum,
+    encode_checksum_spec,
+    full_object_checksum,
     parse_checksum,
-    parse_wanted,
-    wanted_text,
+    parse_checksum_spec,
 )
 from dwd.objects.core.chunker import Chunker
 from dwd.objects.core.crc64 import table_update
@@ -33,7 +33,7 @@ def test_cutter_gives_whole_blocks_in_order_when_fed_any_pieces(pieces: list[byt
     cutter, blocks = Chunker(block), []
     for piece in pieces:
         blocks.extend(bytes(b) for b in cutter.feed(piece))
-        assert cutter.held < block
+        assert cutter.buffered_bytes < block
     rest = bytes(cutter.rest())
     assert all(len(b) == block for b in blocks)
     assert len(rest) < block
@@ -92,20 +92,20 @@ def test_full_object_crc_equals_the_crc_of_all_bytes_when_combined_from_parts(pa
     whole = b"".join(parts)
     for kind, function in ((ChecksumKind.CRC32, zlib.crc32), (ChecksumKind.CRC32C, google_crc32c.value)):
         texts = [(base64.b64encode(function(p).to_bytes(4)).decode(), len(p)) for p in parts]
-        assert finish(full_object(kind, texts)).value == base64.b64encode(function(whole).to_bytes(4)).decode()
+        assert finish(full_object_checksum(kind, texts)).value == base64.b64encode(function(whole).to_bytes(4)).decode()
 
 
 def test_crc64_combines_to_the_published_check_value_when_split() -> None:
     parts = (b"1234", b"56789")
     texts = [(base64.b64encode(table_update(0, p).to_bytes(8)).decode(), len(p)) for p in parts]
-    whole = base64.b64decode(finish(full_object(ChecksumKind.CRC64NVME, texts)).value)
+    whole = base64.b64decode(finish(full_object_checksum(ChecksumKind.CRC64NVME, texts)).value)
     assert whole.hex() == "ae8b14860a799888"
 
 
 @pytest.mark.parametrize("kind", list(ChecksumKind))
 def test_composite_checksum_is_the_hash_of_raw_part_checksums(kind: ChecksumKind) -> None:
     raw = [b"\x01" * 8, b"\x02" * 8]
-    made = composite(kind, [base64.b64encode(r).decode() for r in raw])
+    made = composite_checksum(kind, [base64.b64encode(r).decode() for r in raw])
     value, _, count = made.value.rpartition("-")
     joined = b"".join(raw)
     if kind is ChecksumKind.CRC32:
@@ -121,4 +121,4 @@ def test_wanted_checksum_survives_encoding() -> None:
     for kind in (None, *ChecksumKind):
         for form in (True, False):
             expected = (kind, True if kind is None else form)
-            assert parse_wanted(wanted_text(kind, composite=form)) == expected
+            assert parse_checksum_spec(encode_checksum_spec(kind, composite=form)) == expected

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from dwd.base.units import DAY_MS
-from dwd.objects.core.lifecycle_actions import Calendar, Due, Kind, VersionFacts, aborts, due_action, expiry
+from dwd.objects.core.lifecycle_actions import Calendar, Due, Kind, VersionFacts, due_action, expiry, upload_abort_due
 from dwd.objects.core.lifecycle_rules import Filter, Move, Rule, Rules, SmallObjects, Tag, When
 
 NOON = 20_000 * DAY_MS + DAY_MS // 2
@@ -131,6 +131,6 @@ def test_upload_is_given_up_by_the_earliest_rule_of_its_key() -> None:
     wanted = rules(
         Rule(id="all", abort_days=7), Rule(id="tmp", filter=Filter(prefix="tmp/"), abort_days=1), Rule(id="no")
     )
-    found = aborts(wanted, "tmp/x", NOON), aborts(wanted, "x", NOON)
+    found = upload_abort_due(wanted, "tmp/x", NOON), upload_abort_due(wanted, "x", NOON)
     assert [one.rule for one in found if one is not None] == ["tmp", "all"]
-    assert aborts(rules(Rule(id="no", expires=DAYS[1])), "x", NOON) is None
+    assert upload_abort_due(rules(Rule(id="no", expires=DAYS[1])), "x", NOON) is None

@@ -185,7 +185,10 @@ async def test_drain_waits_only_for_garbage_that_is_being_read(site: Site) -> No
 async def test_download_ends_whole_when_its_object_expires(site: Site) -> None:
     await site.put()
     download, opened = await site.begin(), await site.service.open(*KEY, deadline=soon())
-    bucket, expired = site.meta.view.bucket("bkt"), Expired(key="k", version=opened.version, seen=opened.seen, newer=0)
+    bucket, expired = (
+        site.meta.view.bucket("bkt"),
+        Expired(key="k", version=opened.version, seen=opened.changed_index, newer=0),
+    )
     assert bucket is not None
     command = ExpireVersions(bucket="bkt", bucket_epoch=bucket.epoch, versioning=bucket.versioning, versions=(expired,))
     await site.meta.shard(site.meta.shards()[0], command, deadline=soon())

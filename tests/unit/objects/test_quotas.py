@@ -141,9 +141,9 @@ async def test_writers_wait_for_a_look_up_no_longer_than_they_have_time(
 
     monkeypatch.setattr(node.meta, "read_group", hanging)
     async with asyncio.timeout(PATIENCE_SECONDS), asyncio.TaskGroup() as tasks:
-        first = tasks.create_task(held_to.room_for(row, "k", deadline=soon()))
+        first = tasks.create_task(held_to.compute_shard_limit(row, "k", deadline=soon()))
         await asked.wait()
-        await held_to.room_for(row, "k", deadline=CLOCK.monotonic() + 0.01)
+        await held_to.compute_shard_limit(row, "k", deadline=CLOCK.monotonic() + 0.01)
         assert first.cancel(), "it still looks"
 
 

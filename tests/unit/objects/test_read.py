@@ -173,7 +173,7 @@ def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.usefixtures("impatient")
 async def test_only_narrow_spans_are_fetched_when_there_is_no_room_for_more(node: ObjectNode, stored: bytes) -> None:
     budget = node.context.budgets.held.budget
-    async with budget.holding(HELD_BYTES_MAX, deadline=soon()):
+    async with budget.hold(HELD_BYTES_MAX, deadline=soon()):
         reader = await node.service.open(ADMIN, "bkt", "k", deadline=soon())
         chunks = reader.chunks()
         assert bytes(await anext(chunks)) == stored[:NARROW_BYTES]
@@ -203,7 +203,7 @@ async def test_room_is_given_back_when_clients_stall_and_leave(node: ObjectNode,
 @pytest.mark.parametrize(("others_bytes", "blocks"), [(0, 2), (HELD_BYTES_MAX // 2, 1)])
 async def test_block_is_read_ahead_only_when_memory_is_spare(node: ObjectNode, others_bytes: int, blocks: int) -> None:
     budget, reader = node.context.budgets.held.budget, await node.service.open(ADMIN, "bkt", "k", deadline=soon())
-    async with budget.holding(others_bytes, deadline=soon()), contextlib.aclosing(reader.spans()) as spans:
+    async with budget.hold(others_bytes, deadline=soon()), contextlib.aclosing(reader.spans()) as spans:
         _ = await anext(spans)
         assert budget.used - others_bytes == blocks * BLOCK_BYTES
 

@@ -188,7 +188,7 @@ async def test_no_block_is_read_ahead_when_other_writes_keep_the_devices_busy(no
             assert len(node.shelf.held) == 1
 
     node.shelf.gate, writing = asyncio.Event(), node.context.budgets.writing
-    async with writing.holding(WRITING_BYTES_MAX // 2, deadline=soon()), asyncio.TaskGroup() as group:
+    async with writing.hold(WRITING_BYTES_MAX // 2, deadline=soon()), asyncio.TaskGroup() as group:
         with patch("dwd.objects.upload.HASH_INLINE_BYTES_MAX", BLOCK_BYTES):
             _ = group.create_task(put(node, Watching(1)))
             await until(lambda: node.shelf.writes == 1)
@@ -198,7 +198,7 @@ async def test_no_block_is_read_ahead_when_other_writes_keep_the_devices_busy(no
 async def test_blocks_are_staged_by_age_when_the_devices_are_busy(node: ObjectNode, monkeypatch) -> None:
     seen = failing(monkeypatch, DropStaged, Unavailable("test.unused", "no"))
     monkeypatch.setattr("dwd.objects.upload.STAGE_SECONDS", 0)
-    async with node.context.budgets.writing.holding(WRITING_BYTES_MAX // 2 + 1, deadline=soon()):
+    async with node.context.budgets.writing.hold(WRITING_BYTES_MAX // 2 + 1, deadline=soon()):
         await put(node, Pieces(1))
     assert any(isinstance(command, StageBlocks) for command in seen)
 
@@ -245,7 +245,7 @@ async def test_upload_waits_when_the_node_writes_as_many_blocks_as_it_may(node: 
         for _ in range(100):
             await asyncio.sleep(0)
         assert (body.taken, node.shelf.writes) == (1, 0)
-        taken.give()
+        taken.release()
         await putting
     assert node.shelf.writes == 3
 

@@ -23,7 +23,7 @@ class Holder:
         self.task = asyncio.ensure_future(self._hold(budget, size, seconds, line, lend_after))  # noqa: TID251
 
     async def _hold(self, budget: ByteBudget, size: int, seconds: float, line: str, lend_after: float | None) -> None:
-        async with budget.holding(size, deadline=budget.soon(seconds), line=line, lend_after=lend_after):
+        async with budget.hold(size, deadline=budget.deadline_after(seconds), line=line, lend_after=lend_after):
             self.inside.set()
             await self.leave.wait()
 
@@ -138,11 +138,11 @@ async def test_others_go_on_when_a_holder_waits_for_what_does_not_come() -> None
 
 async def test_only_overdue_leases_are_lent_when_they_share_a_timer() -> None:
     budget = ByteBudget(SystemClock(), 100)
-    leases = [await budget.take(size, deadline=budget.soon(1)) for size in (1, 2, 4, 8, 16)]
+    leases = [await budget.take(size, deadline=budget.deadline_after(1)) for size in (1, 2, 4, 8, 16)]
     for lease, seconds in zip(leases, (3_600, 0.001, 0.001, 0.001, 0.02), strict=True):
         lease.lend_after(seconds)
-    leases[1].keep()
-    leases[2].give()
+    leases[1].cancel_lending()
+    leases[2].release()
     await until(lambda: budget.lent >= 16)
     assert (budget.used, budget.lent) == (1 + 2, 8 + 16)
 

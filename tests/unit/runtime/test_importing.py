@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from dwd.node.features import FEATURES
-from dwd.runtime.importing import importing
+from dwd.runtime.importing import speed_up_imports
 
 HEAVY = ("reportlab", "celpy", "lark", "opentelemetry.sdk.trace", "opentelemetry.exporter.otlp")
 
@@ -29,12 +29,12 @@ def test_start_of_each_feature_and_no_heavy_library_is_loaded_before_a_daemon_st
 
 def test_standard_library_is_not_patched_when_a_daemon_imports() -> None:
     before = dict(vars(dataclasses))
-    with importing():
+    with speed_up_imports():
         assert vars(dataclasses) == before
 
 
 def test_collector_has_its_thresholds_again_when_an_import_fails() -> None:
     before = gc.get_threshold()
-    with pytest.raises(ImportError), importing():
+    with pytest.raises(ImportError), speed_up_imports():
         raise ImportError
     assert gc.get_threshold() == before

@@ -23,10 +23,10 @@ def supervisor(tmp_path: Path) -> Iterator[socket.socket]:
 
 def test_supervisor_hears_each_state_when_notified(supervisor: socket.socket) -> None:
     notifier = notifier_from({"NOTIFY_SOCKET": supervisor.getsockname()})
-    notifier.ready("leader of 1 group\nsecond line")
-    notifier.watchdog()
-    notifier.status("draining")
-    notifier.stopping()
+    notifier.report_ready("leader of 1 group\nsecond line")
+    notifier.ping_watchdog()
+    notifier.report_status("draining")
+    notifier.report_stopping()
     assert [supervisor.recv(4096) for _ in range(4)] == [
         b"READY=1\nSTATUS=leader of 1 group second line",
         b"WATCHDOG=1",
@@ -38,9 +38,9 @@ def test_supervisor_hears_each_state_when_notified(supervisor: socket.socket) ->
 def test_person_is_greeted_only_when_the_daemon_is_ready() -> None:
     greetings: list[str] = []
     notifier = notifier_from({}, greet=lambda: greetings.append("hello"))
-    notifier.status("starting")
+    notifier.report_status("starting")
     assert not greetings
-    notifier.ready("it serves")
+    notifier.report_ready("it serves")
     assert greetings == ["hello"]
 
 
@@ -49,21 +49,21 @@ def test_abstract_address_is_reached_when_it_starts_with_an_at_sign() -> None:
         name = f"dwd-test-{os.getpid()}-{id(listener)}"
         listener.bind(f"\0{name}")
         listener.setblocking(False)
-        Notifier(f"@{name}").watchdog()
+        Notifier(f"@{name}").ping_watchdog()
         assert listener.recv(100) == b"WATCHDOG=1"
 
 
 def test_nothing_happens_when_not_started_by_systemd() -> None:
     with capture_logs() as lines:
         notifier = notifier_from({})
-        notifier.ready("up")
+        notifier.report_ready("up")
     assert notifier.ping_seconds == 0.0
     assert lines == []
 
 
 def test_daemon_goes_on_with_a_warning_when_the_supervisor_is_gone(tmp_path: Path) -> None:
     with capture_logs() as lines:
-        Notifier(str(tmp_path / "nobody")).ready("up")
+        Notifier(str(tmp_path / "nobody")).report_ready("up")
     assert [line["log_level"] for line in lines] == ["warning"]
 
 
@@ -71,7 +71,7 @@ def test_daemon_does_not_block_when_the_supervisor_does_not_read(supervisor: soc
     notifier = Notifier(supervisor.getsockname())
     with capture_logs() as lines:
         for _ in range(5_000):
-            notifier.watchdog()
+            notifier.ping_watchdog()
             if lines:
                 break
     assert lines

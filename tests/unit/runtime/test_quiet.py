@@ -43,7 +43,7 @@ def play(worker: Sleeper, seconds: float, events: Mapping[float, Callable[[], No
     async def main() -> None:
         async with Tasks("node", lambda _name, error: pytest.fail(str(error))) as tasks:
             runner = WorkerRunner(tasks, VirtualClock(), SeededRng())
-            runner.quiet.require(lambda: worker.is_healthy)
+            runner.quiet.add_condition(lambda: worker.is_healthy)
             tasks.spawn(runner.quiet.run(), name="quiet")
             for added in (worker, *others):
                 runner.add(added)

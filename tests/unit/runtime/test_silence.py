@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from dwd.runtime.silence import limit_silence, note_progress
+from dwd.runtime.silence import limit_inactivity, note_progress
 from tests.support.fakes.virtual_time import run_virtually
 
 
@@ -24,7 +24,7 @@ def test_timeout_follows_the_last_progress_of_its_own_tasks(steps: int, seconds:
         async with asyncio.TaskGroup() as tasks:
             unrelated = tasks.create_task(move(500))
             with pytest.raises(TimeoutError):
-                async with limit_silence(60, first_seconds=20), limit_silence(90):
+                async with limit_inactivity(60, first_seconds=20), limit_inactivity(90):
                     await tasks.create_task(move(steps))
             unrelated.cancel()
         return now() - began

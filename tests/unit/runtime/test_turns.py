@@ -9,7 +9,7 @@ from contextlib import suppress
 import pytest
 
 from dwd.base.work import finish
-from dwd.runtime.turns import TURNS_FOR_OTHERS, in_turns
+from dwd.runtime.turns import TURNS_FOR_OTHERS, run_in_steps
 
 
 def counting(pieces: int, done: list[str], name: str = "a") -> Generator[None, None, str]:
@@ -24,7 +24,7 @@ def counting(pieces: int, done: list[str], name: str = "a") -> Generator[None, N
 
 async def test_result_comes_back_when_the_work_is_done() -> None:
     done: list[str] = []
-    assert await in_turns(counting(3, done)) == "aa" == finish(counting(3, []))
+    assert await run_in_steps(counting(3, done)) == "aa" == finish(counting(3, []))
     assert done == ["a", "a", "a", "a closed"]
 
 
@@ -32,7 +32,7 @@ async def test_one_further_piece_runs_in_some_turns_however_many_works_there_are
     done = list[str]()
     async with asyncio.TaskGroup() as group:
         for name in "abc":
-            group.create_task(in_turns(counting(40, done, name)))
+            group.create_task(run_in_steps(counting(40, done, name)))
         await asyncio.sleep(0)
         before = len(done)
         for turn in range(80):
@@ -51,7 +51,7 @@ async def test_others_are_served_between_two_pieces() -> None:
             served += 1
 
     serving = asyncio.get_running_loop().create_task(serve())
-    await in_turns(counting(50, []))
+    await run_in_steps(counting(50, []))
     serving.cancel()
     assert served >= 49 * TURNS_FOR_OTHERS
 
@@ -64,12 +64,12 @@ async def test_work_is_closed_and_its_turn_free_when_it_fails_or_is_cancelled() 
         raise ValueError("bad")
 
     with pytest.raises(ValueError, match="bad"):
-        await in_turns(failing())
-    task = asyncio.get_running_loop().create_task(in_turns(counting(10**9, done)))
+        await run_in_steps(failing())
+    task = asyncio.get_running_loop().create_task(run_in_steps(counting(10**9, done)))
     for _ in range(5 * TURNS_FOR_OTHERS):
         await asyncio.sleep(0)
     task.cancel()
     with suppress(asyncio.CancelledError):
         await task
     assert done[-1] == "a closed"
-    assert await in_turns(counting(3, [])) == "aa"
+    assert await run_in_steps(counting(3, [])) == "aa"

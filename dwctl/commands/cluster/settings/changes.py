@@ -57,7 +57,7 @@ def change_settings(
     )
 
 
-def subject(name: str, scope: str) -> str:
+def format_scoped_name(name: str, scope: str) -> str:
     """Returns "heal.pace" or "heal.pace for node n3"."""
     return f"{name} for {scope}" if scope else name
 
@@ -75,7 +75,7 @@ def node_lines(nodes: Iterable[settings_pb2.SettingOnNode]) -> Iterator[str]:
 def _describe_plan(plan: settings_pb2.SettingsChange) -> Iterator[str]:
     for effect in plan.effects:
         yield (
-            f"{subject(effect.name, effect.scope)}: {effect.before} ({effect.before_source}) -> "
+            f"{format_scoped_name(effect.name, effect.scope)}: {effect.before} ({effect.before_source}) -> "
             f"{effect.after} ({effect.after_source})"
         )
     yield from plan.notes

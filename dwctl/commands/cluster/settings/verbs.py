@@ -14,8 +14,8 @@ from dwctl.commands.cluster.settings.changes import (
     IfVersionOption,
     ReasonOption,
     change_settings,
+    format_scoped_name,
     node_lines,
-    subject,
 )
 from dwctl.jobs import DryRunFlag
 from dwctl.output import Output
@@ -149,7 +149,7 @@ def history(
             when(version.changed_unix_ms),
             version.by,
             version.reason or "-",
-            f"{subject(change.name, change.scope)}: {change.before or 'unset'} -> {change.after or 'unset'}",
+            f"{format_scoped_name(change.name, change.scope)}: {change.before or 'unset'} -> {change.after or 'unset'}",
         )
         for version in reply.versions
         for change in version.changes
@@ -184,7 +184,7 @@ def rollback(
 def explanation_lines(found: settings_pb2.SettingExplanation) -> Iterator[str]:
     """Yields a human-readable explanation of the setting."""
     setting = found.setting
-    yield f"{subject(setting.name, setting.scope)} is {setting.value}"
+    yield f"{format_scoped_name(setting.name, setting.scope)} is {setting.value}"
     yield f"  {found.affects}"
     yield f"from       {_describe_source(setting.source, found.tier)}"
     if found.overridden:

@@ -10,7 +10,7 @@ import typer
 from dwctl.output import Output
 from dwctl.session import GROUP_MAX, Client, as_document
 from dwctl.tables import Column, Table, table, when
-from dwd.base.units import counted, format_bytes, format_duration, natural
+from dwd.base.units import counted, format_bytes, format_duration, natural_sort_key
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import shards_pb2
@@ -65,10 +65,15 @@ def hot(
     """
     reply = client.ask(client.shards.ListHotKeys, client.shards_pb.ListHotKeysRequest(shard=shard, limit=limit))
     columns = (Column(name="key"), SHARD, *(Column(name=n, is_number=True) for n in ("ops/s", "error", "of shard")))
-    rows = ((k.key, str(k.shard), rate(k.operations), rate(k.error), f"{k.share:.0%}") for k in reply.keys)
+    rows = (
+        (k.key, str(k.shard), format_operation_rate(k.operations), format_operation_rate(k.error), f"{k.share:.0%}")
+        for k in reply.keys
+    )
     sink.table(table("recently used keys", columns, rows), as_document(reply))
     if reply.unlisted:
-        sink.note(f"no other key exceeded {rate(max(reply.unlisted, RATE_LEAST))} operations per second")
+        sink.note(
+            f"no other key exceeded {format_operation_rate(max(reply.unlisted, RATE_LEAST))} operations per second"
+        )
     for remark in reply.remarks:
         sink.note(remark)
 
@@ -106,7 +111,7 @@ def history(
         sink.note("for manual splits and merges, see `dwctl events --kind shard`")
 
 
-def rate(figure: float) -> str:
+def format_operation_rate(figure: float) -> str:
     """Renders a rate with a decimal only where it is small."""
     return f"{figure:,.0f}" if figure >= 10 or figure < RATE_LEAST / 2 else f"{figure:.1f}"
 
@@ -136,7 +141,7 @@ def _format_row(shard: shards_pb2.ShardInfo) -> tuple[str, ...]:
     figures = (
         f"{shard.objects:,}",
         format_bytes(shard.bytes),
-        rate(shard.load.operations),
+        format_operation_rate(shard.load.operations),
         format_bytes(round(shard.load.log_bytes)),
         f"{shard.load.processor:.2f}",
         f"{shard.pressure:.0%}",
@@ -145,7 +150,7 @@ def _format_row(shard: shards_pb2.ShardInfo) -> tuple[str, ...]:
         str(shard.group),
         shard.start or "(first)",
         shard.leader or "none",
-        " ".join(sorted(shard.voters, key=natural)) or "-",
+        " ".join(sorted(shard.voters, key=natural_sort_key)) or "-",
         *(figure if shard.leader else "?" for figure in figures),
         f"{shard.job} {shard.job_kind.removeprefix('shard.')}" if shard.job else "-",
     )
@@ -160,9 +165,9 @@ def _describe_shard(reply: shards_pb2.ShowShardReply) -> Iterator[tuple[str, str
         yield "leader", f"unreachable; see `dwctl raft status {shard.group}`"
         return
     yield "leader", shard.leader
-    yield "voters", ", ".join(sorted(shard.voters, key=natural)) + (" (pinned)" if reply.pinned else "")
+    yield "voters", ", ".join(sorted(shard.voters, key=natural_sort_key)) + (" (pinned)" if reply.pinned else "")
     yield "size", f"{counted(shard.objects, 'object', commas=True)}, {format_bytes(shard.bytes)}"
-    yield "load", f"{rate(load.reads)} reads/s, {rate(load.writes)} writes/s"
+    yield "load", f"{format_operation_rate(load.reads)} reads/s, {format_operation_rate(load.writes)} writes/s"
     yield "cost", f"{format_bytes(round(load.log_bytes))}/s of log, {load.processor:.2f} cores"
     yield "pressure", reply.pressure
     yield "keys", reply.spread_words
@@ -183,8 +188,8 @@ def _build_forecast_table(reply: shards_pb2.ForecastShardsReply) -> Table:
     rows = (
         (
             str(entry.shard),
-            rate(entry.operations),
-            rate(entry.ahead[-1]),
+            format_operation_rate(entry.operations),
+            format_operation_rate(entry.ahead[-1]),
             format_duration(entry.limit_in_seconds) if entry.HasField("limit_in_seconds") else "-",
             f"{entry.error:.0%}" if entry.HasField("error") else "-",
             entry.state,
@@ -197,5 +202,10 @@ def _build_forecast_table(reply: shards_pb2.ForecastShardsReply) -> Table:
 def _build_checks_table(checks: list[shards_pb2.ForecastCheck]) -> Table:
     columns = ("when", Column(name="was forecast", is_number=True), Column(name="came", is_number=True))
     return table(
-        "checks", columns, ((when(check.unix_ms), rate(check.forecast), rate(check.actual)) for check in checks)
+        "checks",
+        columns,
+        (
+            (when(check.unix_ms), format_operation_rate(check.forecast), format_operation_rate(check.actual))
+            for check in checks
+        ),
     )

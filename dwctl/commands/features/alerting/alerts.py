@@ -13,7 +13,7 @@ from dwctl.credentials import now_unix_ms
 from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwctl.tables import Column, Table, table, when
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.instants import parse_since
 from dwd.base.manual import help_command
 from dwd.base.units import counted, format_duration
@@ -129,7 +129,7 @@ def state_of(alert: alerts_pb2.AlertInfo) -> str:
 
 def _describe_alert(reply: alerts_pb2.GetAlertReply) -> Iterator[str]:
     alert, rule = reply.alert, reply.rule
-    yield f"{alert.id or alert.rule}: {visible(alert.summary)} ({alert.severity}, {alert.state})"
+    yield f"{alert.id or alert.rule}: {escape_invisible(alert.summary)} ({alert.severity}, {alert.state})"
     labels = " ".join(f"{name}={value}" for name, value in sorted(alert.labels.items()))
     text = f"{', '.join(reply.told)} (policy {reply.escalation})" if reply.told else ""
     facts = {
@@ -151,7 +151,7 @@ def _describe_alert(reply: alerts_pb2.GetAlertReply) -> Iterator[str]:
         "runbook": help_command(rule.runbook),
         "suggested action": alert.command,
     }
-    yield from (f"  {name}: {visible(value)}" for name, value in facts.items() if value)
+    yield from (f"  {name}: {escape_invisible(value)}" for name, value in facts.items() if value)
 
 
 def _format_moment(unix_ms: int, by: str = "") -> str:

@@ -10,7 +10,7 @@ from dwctl.credentials import now_unix_ms
 from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwctl.tables import Column, table, when
-from dwd.base.instants import interpretation, parse_time
+from dwd.base.instants import explain_parsed_time, parse_time
 from dwd.base.quantities import parse_duration
 from dwd.base.units import counted, format_instant
 
@@ -62,7 +62,7 @@ def add(
     """
     seconds = min(parse_duration(duration), 1 << 31)
     starts = parse_time(start, now_unix_ms(), ahead=True, code="silence.start") if start else 0
-    if note := interpretation("--from", start, format_instant(starts)):
+    if note := explain_parsed_time("--from", start, format_instant(starts)):
         sink.for_question().note(note)
     request = client.alerts_pb.AddSilenceRequest(
         matchers=matchers, seconds=seconds, starts_unix_ms=starts, comment=comment, maintenance=maintenance

@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from dwctl.commands.features.apply.plan import PLAN_SECONDS
-from dwctl.output import Output, print_exact, tell
+from dwctl.output import Output, print_exact, print_stderr
 from dwctl.session import Client
 
 EXAMPLE = "Example: dwctl export buckets users"
@@ -28,7 +28,7 @@ def export(
     reply = client.ask(client.cluster_file.ExportClusterFile, request, seconds=PLAN_SECONDS)
     document = json.loads(unpack_content(reply.content, reply.compressed_content) or "{}")
     for note in reply.notes:
-        tell(f"note: {note}\n")
+        print_stderr(f"note: {note}\n")
     if sink.as_json:
         sink.value(document, "")
     else:

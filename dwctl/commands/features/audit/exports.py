@@ -13,8 +13,8 @@ import typer
 
 from dwctl.commands.features.audit import filters
 from dwctl.commands.features.audit.records import STALE
-from dwctl.files import blaming, replacing, write_whole
-from dwctl.output import Output, print_bytes, tell
+from dwctl.files import convert_file_errors, replace_atomically, write_whole
+from dwctl.output import Output, print_bytes, print_stderr
 from dwctl.session import Client, ContextOption, admin
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import DAY_SECONDS, counted, format_bytes
@@ -59,11 +59,11 @@ def export(
     records = size = 0
     with admin(context) as client:
         progress = Output(as_json=sink.as_json or file == "-")  # a bar would mingle with the records
-        pieces = exported(client, conditions, form, progress)
+        pieces = stream_audit_export(client, conditions, form, progress)
         if file == "-":
             print_bytes(piece.data for piece in pieces)
             return
-        with blaming(path), replacing(path, mode=0o600) as stream, closing(pieces):
+        with convert_file_errors(path), replace_atomically(path, mode=0o600) as stream, closing(pieces):
             for piece in pieces:
                 records, size = records + piece.records, size + stream.write(piece.data)
     fields = {"file": file, "format": form.value, "records": records, "size": size}
@@ -84,13 +84,13 @@ def prove(
     with admin(context) as client:
         request = client.audit_pb.ProveRecordRequest(sequence=record)
         reply = client.ask(client.audit.ProveRecord, request, seconds=PROOF_SECONDS)
-    with blaming(file):
+    with convert_file_errors(file):
         write_whole(file, reply.proof, mode=0o600)
     fields = {"file": str(file), "record": record}
     _print_summary(sink, fields, f"the proof of record {record}", with_verifier=with_verifier)
 
 
-def exported(
+def stream_audit_export(
     client: Client, wanted: dict[str, Any], form: Format, sink: Output
 ) -> Generator[audit_pb2.AuditPiece, None, None]:
     """Yields the pieces of an export, and shows progress until it is closed."""
@@ -104,14 +104,14 @@ def exported(
             stale |= piece.stale
             yield piece
     if stale:  # scripts are told too
-        tell(f"{STALE}\n")
+        print_stderr(f"{STALE}\n")
 
 
 def _print_summary(sink: Output, fields: dict[str, Any], what: str, *, with_verifier: bool) -> None:
     file, summary = Path(fields["file"]), f"wrote {fields['file']}: {what}"
     verifier = file.with_name(VERIFIER)
     if with_verifier:
-        with blaming(verifier):
+        with convert_file_errors(verifier):
             write_whole(verifier, files("dwd.base.formats.audit").joinpath("verifier.py").read_text())
         summary += f"\nverify it with `python {verifier} {file} --key KEY`; `dwctl audit key` prints the key"
     sink.value({**fields, "verifier": str(verifier) if with_verifier else ""}, summary)

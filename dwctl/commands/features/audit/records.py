@@ -14,7 +14,7 @@ from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
 from dwctl.tables import Column, Table, table, when
 from dwd.base.errors import DwError, NotFound
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.units import format_instant
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ def show(sink: Output, record: filters.SequenceArgument, context: ContextOption 
     if not page.records or page.records[0].sequence != record:
         raise NotFound("audit.no_such_record", f"audit record {record} not found", hint="see `dwctl audit query`")
     document = as_document(page.records[0])
-    texts = (f"  {name}: {visible(text)}" for name, text in document.items() if text and isinstance(text, str))
+    texts = (f"  {name}: {escape_invisible(text)}" for name, text in document.items() if text and isinstance(text, str))
     sink.value(document, "\n".join([f"record {record}, at {format_instant(document['unix_ms'])}", *texts]))
 
 
@@ -119,7 +119,7 @@ def _follow(context: str | None, conditions: dict[str, Any], cursor: int, sink: 
 
 def _print_each(records: Iterable[audit_pb2.AuditRecord], sink: Output) -> None:
     for record in records:
-        sink.value(as_document(record), "  ".join(map(visible, _format_row(record))))
+        sink.value(as_document(record), "  ".join(map(escape_invisible, _format_row(record))))
 
 
 def _build_table(records: Iterable[audit_pb2.AuditRecord]) -> Table:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.commands.features.audit.records import STALE
-from dwctl.files import blaming
+from dwctl.files import convert_file_errors
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, table, when
@@ -125,7 +125,7 @@ def add_anchor(
         raise InvalidArgument("dwctl.usage", "an anchor needs exactly one destination", hint=hint)
     ((kind, place),), authority = places, b""
     if ca is not None:
-        with blaming(ca):
+        with convert_file_errors(ca):
             authority = read_keys(ca)
     request = client.audit_pb.AddAnchorRequest(name=name, kind=kind, place=place, authority=authority)
     anchor = client.change(client.audit.AddAnchor, request, seconds=ANCHOR_SECONDS)

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from dwctl.commands.features.audit import filters
-from dwctl.commands.features.audit.exports import Format, exported
-from dwctl.files import blaming
+from dwctl.commands.features.audit.exports import Format, stream_audit_export
+from dwctl.files import convert_file_errors
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin
 from dwd.base.errors import Corrupt, InvalidArgument, Unavailable
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.user_files import read_text
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ def verify(
     if file is None:
         if key == "":
             raise InvalidArgument("audit.key", "--key is empty", hint=_KEY_HINT)
-        pinned = pinned_key(key) if key else None
+        pinned = read_pinned_key(key) if key else None
         with admin(context) as client:
             _verify_cluster(client, pinned, anchors, period, sink, ask_anchors=not skip_anchors)
         return
@@ -61,11 +61,11 @@ def verify(
             hint="pass only --key and --anchor",
         )
     with closing(_read(file, sink)) as chunks:
-        summary = _verify_chunks(chunks, pinned_key(key or ""), anchors, partial=False)
-    sink.value(asdict(summary), "\n".join(map(visible, summary.lines())))
+        summary = _verify_chunks(chunks, read_pinned_key(key or ""), anchors, partial=False)
+    sink.value(asdict(summary), "\n".join(map(escape_invisible, summary.lines())))
 
 
-def pinned_key(text: str) -> bytes:
+def read_pinned_key(text: str) -> bytes:
     """Reads the value of --key. Raises InvalidArgument."""
     from dwd.base.formats.audit.verifier import KEY, parse_key
 
@@ -94,11 +94,13 @@ def _verify_cluster(
     for held in client.stream(client.audit.ReadAnchors, client.audit_pb.ReadAnchorsRequest()) if ask_anchors else ():
         anchors += _parse_anchors(held.roots)
         unread += [f"{held.anchor}: {held.error}"] if held.error else []
-    with closing(exported(client, period, Format.JSONL, sink)) as pieces:
+    with closing(stream_audit_export(client, period, Format.JSONL, sink)) as pieces:
         chunks = (piece.data for piece in pieces)
         summary = _verify_chunks(chunks, key or bytes.fromhex(status.public_key), anchors, partial=any(period.values()))
     if unread:
-        message = "\n".join(["the chain is intact, but these anchors could not confirm it:", *map(visible, unread)])
+        message = "\n".join(
+            ["the chain is intact, but these anchors could not confirm it:", *map(escape_invisible, unread)]
+        )
         raise Unavailable("audit.anchors_unread", message, hint="fix the anchors, or pass --skip-anchors")
     sink.value(asdict(summary), "\n".join(summary.lines()))
     if key is None:
@@ -132,7 +134,7 @@ def _parse_anchors(names: Iterable[str]) -> Anchored:
 def _read(file: Path, sink: Output) -> Generator[bytes, None, None]:
     from dwd.base.formats.audit.verifier import read_chunks
 
-    with blaming(file), sink.progress() as progress:
+    with convert_file_errors(file), sink.progress() as progress:
         task = progress.add_task("verifying", total=file.stat().st_size or None)
         for chunk in read_chunks(file):
             yield chunk

@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from dwctl.commands.features.backup import policy, repo, restore, standalone
-from dwctl.commands.features.backup.repo import TARGET_SECONDS, RepoArgument, sound_alarms
+from dwctl.commands.features.backup.repo import TARGET_SECONDS, RepoArgument, exit_on_alarms
 from dwctl.jobs import ForcibleJobFlags, JobOptions, WaitFlag, run_job
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
@@ -72,7 +72,7 @@ def list_(
     for span in reply.gaps:
         end = format_instant(span.to_unix_ms) if span.to_unix_ms else "the next backup"
         sink.note(f"{span.policy}: gap from {format_instant(span.from_unix_ms)} to {end}: {span.reason}")
-    sound_alarms(sink, reply.damage)
+    exit_on_alarms(sink, reply.damage)
 
 
 @app.command(epilog="Example: dwctl backup show vault b17")

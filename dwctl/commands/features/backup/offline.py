@@ -18,13 +18,13 @@ from dwctl.credentials import now_unix_ms
 from dwctl.output import Output
 from dwctl.tables import table, when
 from dwd.base.errors import AlreadyExists, Corrupt, DwError, NotFound, PermissionDenied, VersionRefused
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.ids import stamp_ms
-from dwd.base.instants import interpretation, restore_point
+from dwd.base.instants import explain_parsed_time, restore_point
 from dwd.base.units import counted, format_bytes
 from dwd.features.backup.core.saved import Scope, VersionName
 from dwd.features.backup.maintenance import extraction
-from dwd.features.backup.maintenance.repo_scan import FINDINGS_MAX, RepoScan, incomplete
+from dwd.features.backup.maintenance.repo_scan import FINDINGS_MAX, RepoScan, find_incomplete_backups
 from dwd.features.backup.maintenance.volumes import export_volumes, import_volume
 from dwd.features.backup.repository.chain import read_chain
 from dwd.features.backup.repository.identities import new_identity, read_identity
@@ -153,14 +153,14 @@ class Opened:
     async def verify(self) -> list[str]:
         async with self._reading() as repository:
             scan = RepoScan(repository)
-            chain = await scan.take({})
+            chain = await scan.scan_all({})
             files, size = await scan.total(needed=True)
             with self._sink.progress() as progress:
                 task = progress.add_task("reading", total=size)
-                async for file in scan.needed():
+                async for file in scan.needed_files():
                     await scan.check(file)
                     progress.advance(task, file.size)
-        backups, findings = len(chain.manifests), [*scan.findings.values(), *incomplete(chain)]
+        backups, findings = len(chain.manifests), [*scan.findings.values(), *find_incomplete_backups(chain)]
         verdict = "FAILED" if findings else "SUCCESSFUL"
         document = {"verdict": verdict, "backups": backups, "files": files, "bytes": size, "findings": findings}
         summary = f"{verdict}: read {counted(backups, 'backup')} in {counted(files, 'file')} ({format_bytes(size)})"
@@ -210,7 +210,7 @@ class Opened:
             view = await reader.view(await reader.manifest(choice.backup))
         else:
             point = restore_point(choice.at, now_unix_ms())
-            if note := interpretation("--at", choice.at, point):
+            if note := explain_parsed_time("--at", choice.at, point):
                 self._sink.note(note)
             view = await reader.view_at(parse_at(point), scope=scope if choice.bucket else None)
         self._sink.note(f"as of {time_of(view.stamp)}, from {view.manifest.id} of policy {view.manifest.policy}")
@@ -252,4 +252,4 @@ async def _open_repository(location: str, identity: Path) -> AsyncIterator[Repos
 
 def _format_name(name: VersionName) -> str:
     """Formats an object's name without terminal control characters."""
-    return visible(f"{name.bucket}/{name.key}")
+    return escape_invisible(f"{name.bucket}/{name.key}")

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.jobs import WaitFlag, concluded, follow_job, start_job
+from dwctl.jobs import WaitFlag, follow_job, print_job_result, start_job
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table, when
@@ -139,7 +139,7 @@ def run(
     """Run a backup now. Only blocks that are missing from the repository are copied."""
     arguments = {"policy": policy, "full": "true"} if full else {"policy": policy}
     job = start_job(client, sink, "backup.run", arguments, wait=wait)
-    concluded(follow_job(client, sink, job), sink)
+    print_job_result(follow_job(client, sink, job), sink)
 
 
 def status(

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.files import blaming
+from dwctl.files import convert_file_errors
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, table, when
@@ -74,7 +74,7 @@ def attach(
     """
     if take_over:
         confirm(f"Take over {location}? The cluster that owns it will no longer be able to write to it.", yes=yes)
-    with blaming(identity, code="repository.bad_identity"):
+    with convert_file_errors(identity, code="repository.bad_identity"):
         text = read_keys(identity, required=True).decode()
     request = client.repositories_pb.AddRepositoryRequest(
         name=name, location=location, identity=text, take_over=take_over
@@ -95,7 +95,7 @@ def list_(sink: Output, context: ContextOption = None) -> None:
         rows.append((info.name, info.location, _format_access(info), *(verdicts.get(depth) or "-" for depth in depths)))
     columns = ("name", "location", Column(name="access", rank=1), *depths)
     sink.table(table("repositories", columns, rows), as_document(reply))
-    sound_alarms(sink, (alarm for info in reply.repositories for alarm in info.alarms))
+    exit_on_alarms(sink, (alarm for info in reply.repositories for alarm in info.alarms))
 
 
 @app.command(epilog="Example: dwctl backup repo show vault")
@@ -105,7 +105,7 @@ def show(sink: Output, name: RepoArgument, context: ContextOption = None) -> Non
         request = client.repositories_pb.ShowRepositoryRequest(name=name)
         repository = client.ask(client.repositories.ShowRepository, request, seconds=TARGET_SECONDS)
     _print(sink, repository)
-    sound_alarms(sink, repository.alarms)
+    exit_on_alarms(sink, repository.alarms)
 
 
 @app.command(epilog='Example: dwctl backup repo recipients vault --escrow "$(dwctl backup keygen safe.key)"')
@@ -151,7 +151,7 @@ def remove(client: Client, sink: Output, name: RepoArgument, yes: YesFlag = Fals
     sink.value({"removed": name}, f"removed repository {name}; its files were not deleted")
 
 
-def sound_alarms(sink: Output, alarms: Iterable[str]) -> None:
+def exit_on_alarms(sink: Output, alarms: Iterable[str]) -> None:
     """Prints the alarms, and ends the command with 1 if there are any."""
     if lines := [f"ALARM: {alarm}" for alarm in alarms]:
         sink.note("\n".join(lines))

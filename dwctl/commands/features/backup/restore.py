@@ -66,7 +66,7 @@ def restore(
         KIND,
         arguments,
         JobOptions(dry_run=dry_run, yes=yes, wait=wait),
-        more=lambda job: {"restore": restore_document(client, job)},
+        more=lambda job: {"restore": fetch_restore_record(client, job)},
     )
 
 
@@ -92,7 +92,7 @@ def proof(
     client: Client, sink: Output, job: Annotated[str, typer.Argument(help="The restore job, such as j142.")]
 ) -> None:
     """Show the point in time that a restore recovered, and its content proof."""
-    document = restore_document(client, job)
+    document = fetch_restore_record(client, job)
     facts = {name: document[name] for name in ("repo", "backup", "recovered")} | (
         document.get("proof") or {"proof": "none"}
     )
@@ -101,6 +101,6 @@ def proof(
     sink.value(document, "\n".join([*lines, *document["notes"], *(f"to do: {task}" for task in document["remaining"])]))
 
 
-def restore_document(client: Client, job: str) -> dict[str, Any]:
+def fetch_restore_record(client: Client, job: str) -> dict[str, Any]:
     """Returns the record of a restore. Raises NotFound."""
     return as_document(client.ask(client.restores.GetRestore, client.restores_pb.GetRestoreRequest(job=job)))

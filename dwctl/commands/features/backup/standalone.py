@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from dwctl.commands.features.backup.repo import IdentityOption, sound_alarms
+from dwctl.commands.features.backup.repo import IdentityOption, exit_on_alarms
 from dwctl.output import Output
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_bytes
@@ -52,7 +52,7 @@ def open_(
         work = opened.list_objects(choice)
     else:
         work = opened.verify() if verify else opened.list_backups()
-    sound_alarms(sink, offline.run(work))
+    exit_on_alarms(sink, offline.run(work))
 
 
 def export(

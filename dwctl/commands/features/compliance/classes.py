@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from dwctl.commands.features.compliance.frameworks import TEST_SECONDS, agree_to
+from dwctl.commands.features.compliance.frameworks import TEST_SECONDS, confirm_framework
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table
@@ -209,7 +209,7 @@ def _confirm_and_enforce(
         return
     request = client.compliance_pb.FrameworkRequest(framework=framework, bucket=change.bucket, reason="classified")
     plan = client.ask(client.compliance.PlanFramework, request)
-    agree_to(plan, sink, yes=yes)
+    confirm_framework(plan, sink, yes=yes)
     yield
     if not plan.enabled:
         sink.note(f"class assigned; enabling {plan.title}")

@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.credentials import now_unix_ms
-from dwctl.files import blaming, replacing
+from dwctl.files import convert_file_errors, replace_atomically
 from dwctl.output import Output
 from dwctl.session import ContextOption, admin, as_document
 from dwctl.tables import Column, Table, table, when
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.base.formats.compliance import Framework, State, state_words
+from dwd.base.formats.compliance import Framework, State, format_check_state
 from dwd.base.formats.signed_reports import FORMS
 from dwd.base.instants import parse_span
 from dwd.base.units import counted, percent_down, time_left
@@ -92,7 +92,7 @@ def report(
     context: ContextOption = None,
 ) -> None:
     """Report the status of every control over a period. The report is input for an assessor, not an attestation."""
-    times = period(since, until)
+    times = parse_report_period(since, until)
     files = {path: path.suffix.lower().removeprefix(".") for path in out or ()} | ({pdf: "pdf"} if pdf else {})
     if not FORMS.keys() >= set(files.values()):
         hint = "rename the file"
@@ -103,7 +103,7 @@ def report(
         )
         reply = client.ask(client.attestation.GetComplianceReport, request, seconds=REPORT_SECONDS)
     for path, form in files.items():
-        with blaming(path), replacing(path, mode=0o600) as stream:
+        with convert_file_errors(path), replace_atomically(path, mode=0o600) as stream:
             stream.writelines(file.content for file in reply.files if file.format == form)
     result = reply.report
     tables = [
@@ -114,7 +114,7 @@ def report(
     sink.page(lines, tables if sink.as_json or not files else (), as_document(result))
 
 
-def period(since: str, until: str) -> dict[str, int]:
+def parse_report_period(since: str, until: str) -> dict[str, int]:
     """Parses --from and --to into the time fields of a request. Raises InvalidArgument."""
     return parse_span(since, until, now_unix_ms())
 
@@ -188,7 +188,7 @@ def _explain_control(result: pb.ControlAssessment, assessment: pb.Assessment) ->
 
 
 def _format_status(status: pb.ControlStatus) -> str:
-    return state_words(status.state, status.since_unix_ms, status.why)
+    return format_check_state(status.state, status.since_unix_ms, status.why)
 
 
 def _summarize_report(result: pb.ComplianceReport) -> Iterator[str]:

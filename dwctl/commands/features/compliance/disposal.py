@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from dwctl.files import blaming, write_whole
+from dwctl.files import convert_file_errors, write_whole
 from dwctl.jobs import JobFlags, run_job
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
@@ -73,7 +73,7 @@ def show(
     with admin(context) as client:
         reply = client.ask(client.classes.GetDisposal, client.classes_pb.GetDisposalRequest(job=job))
     if out is not None:
-        with blaming(out):
+        with convert_file_errors(out):
             write_whole(out, reply.file)
     under = f" under {reply.prefix!r}" if reply.prefix else ""
     lines = [

@@ -9,14 +9,14 @@ from typing import IO, Annotated, Any
 
 import typer
 
-from dwctl.commands.features.audit.verify import pinned_key
-from dwctl.commands.features.compliance.controls import FromOption, ToOption, period
-from dwctl.files import blaming, replacing
+from dwctl.commands.features.audit.verify import read_pinned_key
+from dwctl.commands.features.compliance.controls import FromOption, ToOption, parse_report_period
+from dwctl.files import convert_file_errors, replace_atomically
 from dwctl.output import Output
 from dwctl.session import ContextOption, admin
 from dwctl.tables import when
 from dwd.base.errors import Corrupt
-from dwd.base.escaping import shell_word
+from dwd.base.escaping import quote_for_shell
 from dwd.base.formats.compliance import Framework
 from dwd.base.formats.signed_reports import signature_of
 from dwd.base.units import DAY_SECONDS, MIB, counted, format_bytes
@@ -37,8 +37,13 @@ def evidence(
     context: ContextOption = None,
 ) -> None:
     """Export a signed evidence package for a period. It contains the audit log, the reports and all other evidence."""
-    times, size = period(since, until), 0
-    with admin(context) as client, blaming(file), replacing(file, mode=0o600) as stream, sink.progress() as progress:
+    times, size = parse_report_period(since, until), 0
+    with (
+        admin(context) as client,
+        convert_file_errors(file),
+        replace_atomically(file, mode=0o600) as stream,
+        sink.progress() as progress,
+    ):
         request = client.attestation_pb.ExportEvidenceRequest(frameworks=framework, **times)
         task = progress.add_task(file.name, total=None)
         for piece in client.stream(client.attestation.ExportEvidence, request, seconds=DAY_SECONDS):
@@ -46,7 +51,7 @@ def evidence(
             progress.update(task, completed=size)
     sink.value({"file": str(file), "bytes": size}, f"wrote {file} ({format_bytes(size)})")
     sink.note(
-        f"verify it with `dwctl compliance verify {shell_word(file)} --key KEY`; send the key from `dwctl "
+        f"verify it with `dwctl compliance verify {quote_for_shell(file)} --key KEY`; send the key from `dwctl "
         "audit key` separately"
     )
 
@@ -61,8 +66,8 @@ def verify(
     ],
 ) -> None:
     """Verify an evidence package or a report against a public key. No cluster is needed."""
-    public = pinned_key(key)
-    with blaming(file), file.open("rb") as stream:
+    public = read_pinned_key(key)
+    with convert_file_errors(file), file.open("rb") as stream:
         is_package = stream.read(2) == b"PK" or file.suffix == ".zip"
         stream.seek(0)
         document, lines = _verify_package(stream, public) if is_package else _verify_report(stream, public)

@@ -52,7 +52,7 @@ def enable(
     if dry_run:
         sink.value(as_document(plan), "\n".join((*_describe_plan(plan), "dry run: nothing was changed")))
         return
-    agree_to(plan, sink, yes=yes)
+    confirm_framework(plan, sink, yes=yes)
     reply = client.change(client.compliance.EnableFramework, request, seconds=TEST_SECONDS)
     _show(sink, reply, f"{plan.title} is enabled")
 
@@ -113,7 +113,7 @@ def sign_in(client: Client, sink: Output) -> None:
     sink.value(as_document(reply), text)
 
 
-def agree_to(plan: pb.FrameworkPlan, sink: Output, *, yes: bool) -> None:
+def confirm_framework(plan: pb.FrameworkPlan, sink: Output, *, yes: bool) -> None:
     """Shows what the framework will deny and asks for confirmation, unless it is already enabled."""
     if not plan.enabled:
         sink.note("\n".join(_describe_plan(plan)))

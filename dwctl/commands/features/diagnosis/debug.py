@@ -17,8 +17,8 @@ from dwctl.session import Client, ContextOption, admin, cluster_status
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, PermissionDenied, Unavailable
 from dwd.base.exits import Exit
 from dwd.base.quantities import parse_bytes
-from dwd.base.short_ids import chosen_id
-from dwd.base.units import KIB, counted, format_bytes, natural
+from dwd.base.short_ids import resolve_id_prefix
+from dwd.base.units import KIB, counted, format_bytes, natural_sort_key
 
 if TYPE_CHECKING:
     from dwctl.diagnosis.archive import Archive
@@ -138,8 +138,8 @@ def _select_nodes(client: Client, wanted: Sequence[str] | None) -> list[NodeEntr
     ids = {node.name: node.id for node in known}
     names = {node.id: node.name for node in known}
     selected_ids = {
-        ids.get(name) or chosen_id(name, names, what="node", see="dwctl node list") for name in wanted or ()
+        ids.get(name) or resolve_id_prefix(name, names, what="node", see="dwctl node list") for name in wanted or ()
     }
     return sorted(
-        (node for node in known if not wanted or node.id in selected_ids), key=lambda node: natural(node.name)
+        (node for node in known if not wanted or node.id in selected_ids), key=lambda node: natural_sort_key(node.name)
     )

@@ -59,7 +59,7 @@ def _print_history(sink: Output, context: str | None, view: View, since: str) ->
 
     seconds, width = max(past.SECONDS_MIN, seconds_since(since)), width_of(sys.stdout)
     with admin(context) as client:
-        history = past.ask(client, seconds, width)
+        history = past.fetch_history(client, seconds, width)
     panels = past.panels(history)
     if sink.on_terminal:
         sink.lines(below(list(past.head(history, width)), panels, view, width))
@@ -69,21 +69,21 @@ def _print_history(sink: Output, context: str | None, view: View, since: str) ->
 
 
 def _print_once(sink: Output, context: str | None, view: View, interval: float) -> None:
-    from dwctl.top.head import sentences
+    from dwctl.top.head import format_plain_header
     from dwctl.top.live import picture_of
-    from dwctl.top.page import still
+    from dwctl.top.page import render_snapshot
     from dwctl.top.panels import as_table
     from dwctl.top.rates import Rates
     from dwd.base.terminal import width_of
 
     rates = Rates()
     with admin(context) as client:
-        rates.take(_fetch_overview(client))
+        rates.update(_fetch_overview(client))
         time.sleep(interval)
         picture = picture_of(_fetch_overview(client), rates)
     if sink.on_terminal:
-        sink.lines(still(picture, view, width_of(sys.stdout)))
+        sink.lines(render_snapshot(picture, view, width_of(sys.stdout)))
         return
     tables = [as_table(panel, view.rows(panel)) for panel in picture.panels]
     document = as_document(picture.found) | {"traffic": rates.document()}
-    sink.page(sentences(picture.found, rates), tables, document)
+    sink.page(format_plain_header(picture.found, rates), tables, document)

@@ -9,7 +9,7 @@ import typer
 from dwctl.commands.cluster.events import event_line
 from dwctl.output import Output
 from dwctl.session import STATUS_SECONDS, Client, as_document
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 
 EXAMPLE = "Example: dwctl why j142; dwctl why n2; dwctl why shard/3; dwctl why photos/cat.jpg; dwctl why cluster"
 _RESOURCE_HELP = (
@@ -31,4 +31,4 @@ def why(client: Client, sink: Output, thing: Annotated[str, typer.Argument(metav
         lines.append("  not waiting for anything")
     if reply.events:
         lines += ["latest events:", *(f"  {event_line(event)}" for event in reply.events)]
-    sink.value(as_document(reply), "\n".join(map(visible, lines)))
+    sink.value(as_document(reply), "\n".join(map(escape_invisible, lines)))

@@ -6,7 +6,7 @@ import math
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.units import format_duration
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ def scale_of(value: float, unit: str) -> tuple[float, str]:
     return size, name + (" s/s" if unit == "s/s" else per)
 
 
-def figure(value: float, unit: str) -> str:
+def format_metric_value(value: float, unit: str) -> str:
     """Renders three significant digits: "12.3 MiB/s", "4.5 ms", "1.2k"."""
     size, name = scale_of(value, unit)
     scaled = value / size
@@ -36,16 +36,16 @@ def figure(value: float, unit: str) -> str:
     return (text.rstrip("0").rstrip(".") if decimals else text) + name
 
 
-def exact(value: float) -> str:
+def format_exact_value(value: float) -> str:
     """Renders a value in its metric's own unit, for programs."""
     return f"{value:.15g}"
 
 
 def series_name(labels: Mapping[str, str]) -> str:
-    return visible(" ".join(labels[name] or "-" for name in sorted(labels))) or "all"
+    return escape_invisible(" ".join(labels[name] or "-" for name in sorted(labels))) or "all"
 
 
-def reading(query: metrics_pb2.MetricQuery, step_seconds: int) -> str:
+def describe_aggregation(query: metrics_pb2.MetricQuery, step_seconds: int) -> str:
     """Describes how the query reads the metric, such as "p99 over 1 min, by node"."""
     how = f"p{query.quantile * 100:g}" if query.read == "quantile" else query.read
     over = "" if query.read == "value" else f" over {format_duration(query.window_seconds or step_seconds)}"

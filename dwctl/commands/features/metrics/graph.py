@@ -5,11 +5,11 @@ from __future__ import annotations
 from statistics import fmean
 from typing import TYPE_CHECKING
 
-from dwctl.commands.features.metrics.figures import figure, reading, series_name, values_of
+from dwctl.commands.features.metrics.figures import describe_aggregation, format_metric_value, series_name, values_of
 from dwctl.commands.features.metrics.plot import Curve, plot
 from dwctl.tables import Line
-from dwctl.top.lines import cut, spread, width_of_text
-from dwd.base.units import natural
+from dwctl.top.lines import cut, justify_line, width_of_text
+from dwd.base.units import natural_sort_key
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import metrics_pb2
@@ -24,11 +24,14 @@ def graph(reply: metrics_pb2.QueryMetricsReply, *, width: int, rows: int, colour
     """Draws the series with the highest peaks. Without colors, each series gets a separate plot."""
     result, times = reply.results[0], (reply.start_unix_ms, reply.end_unix_ms)
     highest = sorted(result.series, key=lambda series: -max(point.value for point in series.points))[: len(STYLES)]
-    shown = sorted(highest, key=lambda series: natural(series_name(series.labels)))
+    shown = sorted(highest, key=lambda series: natural_sort_key(series_name(series.labels)))
     names = [series_name(series.labels) for series in shown]
     curves = [Curve(values=values_of(series, reply), style=style) for series, style in zip(shown, STYLES, strict=False)]
-    title: Line = [(result.query.metric, "bold"), (f"  {reading(result.query, reply.step_seconds)} ", "dim")]
-    lines = [spread(title, [("UTC", "dim")], width), []]
+    title: Line = [
+        (result.query.metric, "bold"),
+        (f"  {describe_aggregation(result.query, reply.step_seconds)} ", "dim"),
+    ]
+    lines = [justify_line(title, [("UTC", "dim")], width), []]
     if coloured or len(curves) == 1:
         lines += [*plot(curves, result.unit, times, width=width, rows=rows), []]
     else:
@@ -47,6 +50,8 @@ def _render_legend(names: list[str], curves: list[Curve], unit: str, width: int)
     for name, curve in zip(names, curves, strict=True):
         known = [value for value in curve.values if value is not None]
         figures = (curve.values[-1], max(known), fmean(known), min(known))[: len(heads)]
-        texts = "".join(("-" if value is None else figure(value, unit)).rjust(FIGURE_CHARS) for value in figures)
-        lines.append([*spread([("━━ ", curve.style), (name, "")], [], left), (texts, "")])
+        texts = "".join(
+            ("-" if value is None else format_metric_value(value, unit)).rjust(FIGURE_CHARS) for value in figures
+        )
+        lines.append([*justify_line([("━━ ", curve.style), (name, "")], [], left), (texts, "")])
     return lines

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.commands.features.metrics.figures import exact, figure, step_for
+from dwctl.commands.features.metrics.figures import format_exact_value, format_metric_value, step_for
 from dwctl.credentials import now_unix_ms
 from dwctl.output import Output, print_line
 from dwctl.session import STATUS_SECONDS, Client, ContextOption, admin, as_document
@@ -191,7 +191,7 @@ def _build_value_table(reply: metrics_pb2.QueryMetricsReply, *, for_people: bool
         (
             *(series.labels.get(label, "-") for label in labels),
             when(point.unix_ms),
-            figure(point.value, result.unit) if for_people else exact(point.value),
+            format_metric_value(point.value, result.unit) if for_people else format_exact_value(point.value),
         )
         for series in result.series
         for point in series.points

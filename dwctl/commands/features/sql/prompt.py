@@ -13,7 +13,7 @@ HISTORY_MAX = 1_000
 _QUIT = frozenset({"\\q", "quit", "exit"})
 
 
-def converse(run: Callable[[str], None], sink: Output) -> None:
+def run_sql_prompt(run: Callable[[str], None], sink: Output) -> None:
     """Reads and runs queries until the user exits. A failed or canceled query does not end the session."""
     sink.note("End each query with a semicolon. Type SHOW TABLES; to list tables. Press Ctrl-D to exit.")
     with _enable_line_editing():

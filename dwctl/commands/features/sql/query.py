@@ -11,7 +11,7 @@ from typing import Annotated
 import typer
 
 from dwctl.commands.features.sql.request import QueryOptions, ask
-from dwctl.files import blaming
+from dwctl.files import convert_file_errors
 from dwctl.output import Output, can_ask
 from dwctl.session import ContextOption, admin
 from dwd.base.errors import InvalidArgument
@@ -76,14 +76,14 @@ def query(
         hint = "put the query in single quotes, because the shell expands $name inside double quotes"
         raise _make_usage_error("--param was passed, but the query has no parameters", hint)
     if not interactive:
-        with blaming(file or "standard input", code="dwctl.usage"):
+        with convert_file_errors(file or "standard input", code="dwctl.usage"):
             text = text or decode(read_bytes(file or STANDARD_INPUT))  # a literal keeps its line ends
     with admin(context) as client:
         run = partial(ask, client, sink, options)
         if interactive:
-            from dwctl.commands.features.sql.prompt import converse
+            from dwctl.commands.features.sql.prompt import run_sql_prompt
 
-            converse(run, sink)
+            run_sql_prompt(run, sink)
         else:
             run(text)
 

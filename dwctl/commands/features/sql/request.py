@@ -12,10 +12,10 @@ from dwctl.invocation import Form
 from dwctl.output import DOCUMENTS, Output
 from dwctl.session import Client
 from dwd.base.errors import DwError, Unavailable
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.formats.compliance import PURPOSE_HEADER
 from dwd.base.frozen import frozen
-from dwd.base.terminal import columns_of, width_of
+from dwd.base.terminal import display_width, width_of
 from dwd.base.units import counted, format_bytes, format_duration
 
 if TYPE_CHECKING:
@@ -61,13 +61,13 @@ def ask(client: Client, sink: Output, options: QueryOptions, text: str) -> None:
             summary = _print_replies(client.stream(begin, request, seconds=CALL_SECONDS), printer, sink)
     except DwError as error:
         printer.break_off()
-        raise error if sink.form in DOCUMENTS else for_people(error, text) from None
+        raise error if sink.form in DOCUMENTS else annotate_query_error(error, text) from None
     except KeyboardInterrupt:
         printer.break_off()
-        sink.interrupted("the query was cancelled")
+        sink.report_interrupt("the query was cancelled")
         raise
     for notice in summary.notices:
-        sink.note(f"notice: {visible(notice)}")
+        sink.note(f"notice: {escape_invisible(notice)}")
     figures = f"{format_bytes(summary.scanned_bytes)} scanned, {format_duration(summary.seconds)}"
     sink.note(f"{counted(summary.rows, 'row')}, {figures}" if options.mode == "run" else figures)
 
@@ -120,13 +120,13 @@ class _ProgressBar:
         return lambda text, share: display.update(task, description=text, completed=share, total=1 if share else None)
 
 
-def for_people(error: DwError, text: str) -> DwError:
+def annotate_query_error(error: DwError, text: str) -> DwError:
     """Returns the error with the offending line. A message may quote data, so it is made safe for the terminal."""
-    lines = [visible(line.replace("\t", "  ")) for line in error.message.splitlines()]
+    lines = [escape_invisible(line.replace("\t", "  ")) for line in error.message.splitlines()]
     position = error.fields.get("position")
     if isinstance(position, int) and 0 < position <= len(text) + 1:
         lines += _mark_position(text, position - 1, width_of(sys.stderr))
-    return type(error)(error.code, "\n".join(lines), hint=visible(error.hint), **error.fields)
+    return type(error)(error.code, "\n".join(lines), hint=escape_invisible(error.hint), **error.fields)
 
 
 def _mark_position(text: str, offset: int, width: int) -> tuple[str, str]:
@@ -134,11 +134,11 @@ def _mark_position(text: str, offset: int, width: int) -> tuple[str, str]:
     *earlier, before = text[:offset].split("\n")
     label = f"  line {len(earlier) + 1}: "
     before, after = (
-        visible(part.replace("\t", " ")) for part in (before, text[offset:].partition("\n")[0].rstrip("\r"))
+        escape_invisible(part.replace("\t", " ")) for part in (before, text[offset:].partition("\n")[0].rstrip("\r"))
     )
     room = max(8, width - len(label) - 1)
     if len(before) + len(after) > room and len(before) > room // 2:
         before = "..." + before[3 - room // 2 :]
     if len(before) + len(after) > room:
         after = after[: room - len(before) - 3] + "..."
-    return label + before + after, " " * columns_of(label + before) + "^"
+    return label + before + after, " " * display_width(label + before) + "^"

@@ -18,7 +18,7 @@ from dwctl.invocation import Form
 from dwctl.output import Output, print_bytes, print_csv, print_exact
 from dwctl.session import as_document
 from dwctl.tables import Column, table
-from dwd.base.escaping import visible, visible_json
+from dwd.base.escaping import escape_invisible, escape_json_text
 from dwd.base.formats.arrow_streams import BROKEN_END
 
 if TYPE_CHECKING:
@@ -80,7 +80,7 @@ class _Plan(Printer):
         if self._sink.as_json:
             self._sink.value({"summary": as_document(summary)}, "")
         else:
-            print_exact("\n".join(map(visible, summary.plan.splitlines())))
+            print_exact("\n".join(map(escape_invisible, summary.plan.splitlines())))
 
 
 class _Lines(Printer):
@@ -99,7 +99,7 @@ class _Lines(Printer):
 
     def _add_lines(self, lines: str) -> None:
         self._begun = True
-        print_exact(visible_json(lines) if sys.stdout.isatty() else lines, end="")
+        print_exact(escape_json_text(lines) if sys.stdout.isatty() else lines, end="")
 
 
 class _Csv(_Lines):
@@ -174,7 +174,7 @@ class _Table(_Lines):
                 self._flush()
 
     def _flush(self) -> None:
-        names = [visible(column.name) for column in self._columns]
+        names = [escape_invisible(column.name) for column in self._columns]
         if self._sink.on_terminal:
             numbers = (_NUMBER.fullmatch(column.type) is not None for column in self._columns)
             columns = (Column(name=name, is_number=number) for name, number in zip(names, numbers, strict=True))
@@ -192,7 +192,7 @@ class _Digits(str):
 
 def _format_cell(value: object) -> str:
     """Formats a table cell. The string "NULL" is quoted to distinguish it from null. Nested strings are quoted too."""
-    return visible(value if isinstance(value, str) and value != NULL else _format_value(value))
+    return escape_invisible(value if isinstance(value, str) and value != NULL else _format_value(value))
 
 
 def _format_value(value: object) -> str:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl import live_view
-from dwctl.jobs import JobFlags, WaitFlag, concluded, follow_job, run_job
+from dwctl.jobs import JobFlags, WaitFlag, follow_job, print_job_result, run_job
 from dwctl.output import Output
 from dwctl.plans import plan_seconds
 from dwctl.session import ContextOption, admin, as_document
@@ -47,7 +47,7 @@ def status(
     answers = live_view.follow(lambda: admin(context), ask)
     if sink.on_terminal:
         console = sink.console()
-        live_view.show(console, answers, lambda reply, _lines: page.drawn(reply, console.width))
+        live_view.show(console, answers, lambda reply, _lines: page.render_status(reply, console.width))
         return
     last = None
     for reply in answers:
@@ -76,7 +76,7 @@ def resume(sink: Output, wait: WaitFlag = True, context: ContextOption = None) -
             sink.value(as_document(job), job.job)
             sink.note("the job continues in the background; see `dwctl upgrade status`")
             return
-        concluded(follow_job(client, sink, job.job), sink, returned if job.kind == ROLLBACK else None)
+        print_job_result(follow_job(client, sink, job.job), sink, returned if job.kind == ROLLBACK else None)
 
 
 @app.command(epilog="Example: dwctl upgrade rollback --dry-run; dwctl upgrade rollback")

@@ -9,12 +9,12 @@ from typing import Annotated
 
 import typer
 
-from dwctl.commands.features.vulnerabilities.findings import Row, exit_by, findings_table
+from dwctl.commands.features.vulnerabilities.findings import Row, exit_on_bad_verdict, findings_table
 from dwctl.commands.features.vulnerabilities.scan import NvdOption
 from dwctl.output import Output
 from dwctl.session import ContextOption, admin, as_document
 from dwctl.tables import Column, table, when
-from dwd.base.escaping import shell_word
+from dwd.base.escaping import quote_for_shell
 from dwd.base.formats.advisories import NVD_URL, OSV_DUMP_URL
 from dwd.base.units import counted, first_few
 
@@ -60,7 +60,7 @@ def status(sink: Output, context: ContextOption = None) -> None:
         sink.note(f"{first_few(nodes)}: {remark}")
     if not all(scan.configured for scan in reply.scans):
         sink.note("next: run `dwctl security scan --nodes` to scan the nodes' software from this machine")
-    exit_by([scan.verdict for scan in reply.scans])
+    exit_on_bad_verdict([scan.verdict for scan in reply.scans])
 
 
 @app.command(epilog="Example: dwctl security advisories keygen advisories.key")
@@ -99,4 +99,4 @@ def build(
     advisories = counted(built.count, "advisory", "advisories", commas=True)
     text = f"wrote {advisories} as of {when(built.as_of_unix_ms)} to {database}"
     sink.value({"database": str(database), **asdict(built)}, text)
-    sink.note(f"next: dwctl security scan --db {shell_word(database)} --public-key {built.public_key}")
+    sink.note(f"next: dwctl security scan --db {quote_for_shell(database)} --public-key {built.public_key}")

@@ -50,7 +50,7 @@ def findings_table(rows: Iterable[Row]) -> Table:
     return table("findings", columns, cells)
 
 
-def exit_by(verdicts: Collection[str]) -> None:
+def exit_on_bad_verdict(verdicts: Collection[str]) -> None:
     """Exits with FAILED if any verdict is vulnerable, or with UNAVAILABLE if any is unknown or unrecognized."""
     if "vulnerable" in verdicts:
         raise typer.Exit(Exit.FAILED)

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from dwctl.commands.features.vulnerabilities.findings import exit_by
+from dwctl.commands.features.vulnerabilities.findings import exit_on_bad_verdict
 from dwctl.output import Output
 from dwctl.session import ContextOption, admin
 from dwd.base.errors import InvalidArgument
@@ -66,13 +66,13 @@ def scan(
     if not (nodes or installed or locks):
         raise InvalidArgument("advisories.nothing", "nothing to scan", hint="pass --lock FILE or --nodes")
     options = scanner.scan_options(ignore=ignore, against=against, out=out or [], fail_on=fail_on)
-    target = scanner.pinned(locks)
+    target = scanner.read_lock_file_target(locks)
     if nodes:
         with admin(context) as client:
             inventory = client.ask(client.advisories.GetInventory, client.advisories_pb.GetInventoryRequest())
-        target += scanner.of_nodes(inventory, client.cluster)
+        target += scanner.build_cluster_target(inventory, client.cluster)
     elif installed:
-        target += scanner.of_this_machine(system=system)
+        target += scanner.read_local_target(system=system)
     offline = Offline(path=db, public_key=public_key, days_max=max_age) if db else None
     with sink.steps() as step:
         if not offline:
@@ -81,4 +81,4 @@ def scan(
     scanner.show(report, options, sink)
     if not offline and len(report.doubts) > len(target.gaps):
         sink.note(f"next: {NO_SOURCE}")
-    exit_by([report.verdict])
+    exit_on_bad_verdict([report.verdict])

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from dwctl.commands.features.vulnerabilities.findings import Row, findings_table
 from dwctl.context import ClusterContext, state_home
 from dwctl.credentials import now_unix_ms
-from dwctl.files import blaming, write_whole
+from dwctl.files import convert_file_errors, write_whole
 from dwctl.forms import json_line
 from dwctl.output import Output
 from dwd.base.errors import Corrupt, InvalidArgument
@@ -26,9 +26,9 @@ from dwd.features.vulnerabilities import inventory
 from dwd.features.vulnerabilities.api.messages import component_of
 from dwd.features.vulnerabilities.core import reports
 from dwd.features.vulnerabilities.core.ignores import Ignore
-from dwd.features.vulnerabilities.core.locks import pins
+from dwd.features.vulnerabilities.core.locks import parse_pins
 from dwd.features.vulnerabilities.core.matcher import evaluate
-from dwd.features.vulnerabilities.core.values import AdvisorySet, Component, Scan, merged
+from dwd.features.vulnerabilities.core.values import AdvisorySet, Component, Scan, merge_components
 from dwd.features.vulnerabilities.inputs import Offline, ignores_of, load_advisories, text_of
 from dwd.features.vulnerabilities.online.lookup import Online
 
@@ -45,7 +45,7 @@ class Target:
     gaps: tuple[str, ...] = ()
 
     def __add__(self, other: Target) -> Target:
-        components = merged(self.components + other.components)
+        components = merge_components(self.components + other.components)
         return Target(names=self.names + other.names, components=components, gaps=self.gaps + other.gaps)
 
 
@@ -69,16 +69,18 @@ def scan_options(*, ignore: Path | None, against: Path | None, out: Sequence[Pat
     )
 
 
-def pinned(locks: Sequence[Path]) -> Target:
-    components = merged(component for lock in locks for component in pins(text_of(lock), str(lock)))
+def read_lock_file_target(locks: Sequence[Path]) -> Target:
+    components = merge_components(component for lock in locks for component in parse_pins(text_of(lock), str(lock)))
     return Target(names=tuple(str(lock.resolve()) for lock in locks), components=components)
 
 
-def of_this_machine(*, system: bool) -> Target:
-    return Target(names=(sys.prefix, *["system"] * system), components=inventory.installed(system=system))
+def read_local_target(*, system: bool) -> Target:
+    return Target(
+        names=(sys.prefix, *["system"] * system), components=inventory.list_installed_components(system=system)
+    )
 
 
-def of_nodes(inventory: pb.Inventory, cluster: ClusterContext | None) -> Target:
+def build_cluster_target(inventory: pb.Inventory, cluster: ClusterContext | None) -> Target:
     name = str(cluster.path) if cluster else ""
     return Target(names=(name,), components=tuple(map(component_of, inventory.components)), gaps=tuple(inventory.gaps))
 
@@ -94,7 +96,7 @@ def scan(target: Target, source: Offline | Online, ordered: ScanOptions) -> Scan
         target.components, advisories, now_unix_ms=now, fail_on=ordered.fail_on, ignores=ordered.ignores, before=before
     )
     for path, form in ordered.out.items():
-        with blaming(path):
+        with convert_file_errors(path):
             write_whole(path, form(result, target).decode() + "\n")
     with suppress(OSError):  # without a home there is no last scan to compare with
         saved_path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

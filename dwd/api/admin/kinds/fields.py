@@ -15,7 +15,7 @@ from dwd.api.admin.kinds.handler import InvalidField, Secret
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.quantities import parse_bytes, parse_duration
-from dwd.meta.core.command_versions import too_early
+from dwd.meta.core.command_versions import version_needed_error
 
 _PLAIN_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9._-]{0,62}")
 
@@ -51,12 +51,12 @@ def encode_policy(document: PolicyDocument) -> str:
     return json.dumps(document, separators=(",", ":"), ensure_ascii=False)
 
 
-def conceal(text: str) -> Secret:
+def wrap_secret(text: str) -> Secret:
     return SecretStr(text) if text else None
 
 
 @contextmanager
-def blaming(field_name: str) -> Iterator[None]:
+def attribute_errors_to(field_name: str) -> Iterator[None]:
     """Turns an InvalidArgument into an InvalidField, so that the error names the field's line."""
     try:
         yield
@@ -74,7 +74,7 @@ def check_plain_name(name: str) -> None:
 def require_version(context: AdminContext, what: str, version: int) -> None:
     """Raises Conflict meta.version_needed."""
     if context.meta.version(CONTROL_GROUP) < version:
-        raise too_early(what, version)
+        raise version_needed_error(what, version)
 
 
 def reserve_name(names: set[str], name: str, limit: int, what: str) -> None:

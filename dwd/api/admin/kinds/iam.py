@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from typing import TypeVar
 
 from dwd.api.admin import iam
-from dwd.api.admin.kinds.fields import PolicyDocument, Seconds, blaming, encode_policy, reserve_name
+from dwd.api.admin.kinds.fields import PolicyDocument, Seconds, attribute_errors_to, encode_policy, reserve_name
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, require_unchanged
 from dwd.api.admin.rpc.iam import encode_role_limits
 from dwd.base.errors import InvalidArgument
@@ -17,7 +17,7 @@ from dwd.meta.core.control.iam import entities
 from dwd.meta.core.control.iam.entities import Attributes, Entity
 from dwd.meta.core.control.iam.table import ENTITIES_MAX, REFERENCES_MAX
 from dwd.objects.iam.issuer import SECONDS_DEFAULT
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 E = TypeVar("E", bound=Entry)
 ENTRIES_A_TURN = 64
@@ -57,14 +57,14 @@ class EntityHandler(Handler[E]):
         self._names = set(self.view.iam_names(self.entity))
         stored = ((name, self.view.iam(self.entity, name)) for name in sorted(self._names))
         entries = ((name, self.decode(attributes)) for name, attributes in stored if attributes)
-        return dict(await in_turns(collect(entries, ENTRIES_A_TURN)))
+        return dict(await run_in_steps(collect(entries, ENTRIES_A_TURN)))
 
     async def plan_removal(self, name: str, _current: E) -> list[Call]:
         return [Call(self.removal_method, {"name": name})]
 
     def check_name(self, name: str) -> None:
         iam.require_active(self.context)
-        _ = iam.creation(self.context, self.entity, name, {})
+        _ = iam.build_create_edit(self.context, self.entity, name, {})
         reserve_name(self._names, name, ENTITIES_MAX, f"entries of the kind {self.entity.label}")
 
 
@@ -79,8 +79,8 @@ class PolicyHandler(EntityHandler[PolicyEntry]):
         self.check_name(name)
         if name in entities.BUILT_IN_POLICIES:
             raise InvalidArgument("iam.built_in", f"policy {name} is built in", hint="choose another name")
-        with blaming("document"):
-            document = await iam.checked_policy(encode_policy(wanted.document), self.context)
+        with attribute_errors_to("document"):
+            document = await iam.validate_policy(encode_policy(wanted.document), self.context)
         return [Call("Iam/PutIamPolicy", {"name": name, "document": document})]
 
 
@@ -89,7 +89,7 @@ class GroupHandler(EntityHandler[GroupEntry]):
     read_method, removal_method = "Iam/ListIamGroups", "Iam/DeleteIamGroup"
 
     def decode(self, attributes: Attributes) -> GroupEntry:
-        return GroupEntry(policies=tuple(Entity.POLICY.among(attributes)))
+        return GroupEntry(policies=tuple(Entity.POLICY.list_referenced(attributes)))
 
     def list_references(self, _name: str, entry: GroupEntry) -> Iterable[Reference]:
         return refer_to_policies(entry.policies)
@@ -108,8 +108,8 @@ class RoleHandler(EntityHandler[RoleEntry]):
         claims = json.loads(attributes.get(entities.CLAIMS, "{}"))
         return RoleEntry(
             enabled=entities.DISABLED not in attributes,
-            policies=tuple(Entity.POLICY.among(attributes)),
-            provider="".join(Entity.PROVIDER.among(attributes)[-1:]),
+            policies=tuple(Entity.POLICY.list_referenced(attributes)),
+            provider="".join(Entity.PROVIDER.list_referenced(attributes)[-1:]),
             claims=tuple(f"{claim}={pattern}" for claim, patterns in claims.items() for pattern in patterns),
             seconds_max=int(attributes.get(entities.SECONDS_MAX, SECONDS_DEFAULT)),
         )

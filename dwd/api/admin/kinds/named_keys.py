@@ -2,7 +2,14 @@
 
 from __future__ import annotations
 
-from dwd.api.admin.kinds.fields import Seconds, blaming, check_plain_name, conceal, require_version, reserve_name
+from dwd.api.admin.kinds.fields import (
+    Seconds,
+    attribute_errors_to,
+    check_plain_name,
+    require_version,
+    reserve_name,
+    wrap_secret,
+)
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Secret, reveal
 from dwd.api.admin.vault_keys import CACHE_SECONDS_DEFAULT, check_transit
 from dwd.base.errors import Unavailable
@@ -76,7 +83,7 @@ class NamedKeyHandler(Handler[NamedKeyEntry]):
         mount, _, key = entry.key.rpartition("/")
         login = entry.model_dump(exclude={"endpoint", "key", "cache_seconds"})
         transit = vault.Transit(address=entry.endpoint, mount=mount, key=key, secret=secret, **login)
-        with blaming("vault"):
+        with attribute_errors_to("vault"):
             check_transit(transit, entry.cache_seconds)
         if self.may_call("Keys/PutVaultKey"):
             try:
@@ -100,4 +107,4 @@ class NamedKeyHandler(Handler[NamedKeyEntry]):
             auth_mount=transit.auth_mount,
             cache_seconds=stored.cache_seconds,
         )
-        return NamedKeyEntry(enabled=enabled, vault=entry, vault_secret=conceal(transit.secret))
+        return NamedKeyEntry(enabled=enabled, vault=entry, vault_secret=wrap_secret(transit.secret))

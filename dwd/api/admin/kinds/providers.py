@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from dwd.api.admin.kinds.fields import conceal, require_version
+from dwd.api.admin.kinds.fields import require_version, wrap_secret
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, Secret, reveal
 from dwd.api.admin.kinds.iam import EntityHandler
 from dwd.api.admin.rpc.iam import require_usable_provider
@@ -64,7 +64,7 @@ class SignOnHandler(Handler[SignOnEntry]):
                 client_id=provider.settings.client_id,
                 rules=provider.settings.rules,
                 scopes=provider.settings.scopes,
-                client_secret=conceal(provider.client_secret),
+                client_secret=wrap_secret(provider.client_secret),
             )
             for provider in map(sign_on.provider, sign_on.providers())
         }

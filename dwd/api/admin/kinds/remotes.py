@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from dwd.api.admin import remotes
-from dwd.api.admin.kinds.fields import blaming, check_plain_name, conceal, reserve_name
+from dwd.api.admin.kinds.fields import attribute_errors_to, check_plain_name, reserve_name, wrap_secret
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Secret, require_unchanged, reveal
 from dwd.api.admin.storage_classes import check_unused
 from dwd.meta.core.control.remotes import REMOTES_MAX
@@ -44,15 +44,15 @@ class RemoteHandler(Handler[RemoteEntry]):
                 source=remotes.source_name(row.source),
                 profile=row.profile,
                 access_key=row.access_key,
-                secret_key=conceal(secret),
-                session_token=conceal(token),
+                secret_key=wrap_secret(secret),
+                session_token=wrap_secret(token),
             )
         self._names = set(entries)
         return entries
 
     def normalize(self, name: str, wanted: RemoteEntry, current: RemoteEntry | None) -> RemoteEntry:
         """Normalizes the address, and keeps the stored secret only if the server and access key are unchanged."""
-        with blaming("endpoint"):
+        with attribute_errors_to("endpoint"):
             endpoint = wanted.endpoint and check_endpoint(wanted.endpoint)
         wanted = wanted.model_copy(update={"endpoint": endpoint, "region": wanted.region or AWS_REGION})
         is_same = current and (current.endpoint, current.access_key) == (endpoint, wanted.access_key)
@@ -61,7 +61,7 @@ class RemoteHandler(Handler[RemoteEntry]):
     async def plan_put(self, name: str, wanted: RemoteEntry, current: RemoteEntry | None) -> list[Call]:
         check_plain_name(name)
         reserve_name(self._names, name, REMOTES_MAX, "remotes")
-        with blaming("source"):
+        with attribute_errors_to("source"):
             source = remotes.parse_source(wanted.source)
         if source is KeySource.STORED and not wanted.secret_key:
             raise InvalidField(

@@ -9,7 +9,7 @@ from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS
 from dwd.meta.core.control.iam.entities import VERSION as IAM_VERSION
 from dwd.meta.core.control.queries import ListNamedKeys
 from dwd.net.keys import vault
-from dwd.objects.access.document import names_sessions
+from dwd.objects.access.document import mentions_sessions
 from dwd.objects.access.policy import EXTENDED_VERSION
 from dwd.objects.access.stored_format import POLICY
 from dwd.objects.iam.stored_policies import read_stored_policies
@@ -19,7 +19,9 @@ from dwd.objects.revoked_links import REVOKED_LINKS
 async def _list_iam_entities(state: StoredState) -> list[str]:
     view = state.meta.view
     policies = {name: view.documents(name).get(POLICY) for name in view.buckets_with(POLICY)}
-    return view.iam_entities() + [f"bucket {name}" for name, text in policies.items() if text and names_sessions(text)]
+    return view.iam_entities() + [
+        f"bucket {name}" for name, text in policies.items() if text and mentions_sessions(text)
+    ]
 
 
 async def _list_extended_policies(state: StoredState) -> list[str]:

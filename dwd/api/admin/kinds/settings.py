@@ -14,7 +14,7 @@ from pydantic import BeforeValidator
 from dwd.api.admin.kinds.handler import Call, Handler, InvalidField, Reference
 from dwd.api.admin.kinds.remote_access import can_contact, open_remote_bucket
 from dwd.api.admin.settings.changes import parse_edit, plan_edits
-from dwd.api.admin.settings.names import require_scope, scope_named, scope_words, setting_named
+from dwd.api.admin.settings.names import format_scope, require_scope, scope_named, setting_named
 from dwd.api.admin.settings.snapshot import read_snapshot
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import InvalidArgument, NotFound
@@ -53,7 +53,7 @@ class SettingHandler(Handler[str]):
             name, scope = split_key(row.name)
             if name not in CATALOGUE or (scope.bucket and self.view.bucket(scope.bucket) is None):
                 continue
-            if owner := scope_words(self.context, scope):
+            if owner := format_scope(self.context, scope):
                 name += "@" + owner.replace(" ", "/", 1)
             with suppress(InvalidArgument, NotFound):  # it is not for this section, or it counts as not set
                 setting, _ = self._resolve(name)
@@ -101,7 +101,7 @@ class SettingHandler(Handler[str]):
         if self.may_call("Lifecycle/SetStorageClass") and can_contact(self, tier.remote):
             async with (
                 open_remote_bucket(self, tier.remote, tier.bucket) as bucket,
-                aclosing(bucket.pages(prefix=self.context.depots.key(tier, ""))) as pages,
+                aclosing(bucket.pages(prefix=self.context.depots.object_key(tier, ""))) as pages,
             ):
                 _ = await anext(pages)
 
@@ -123,7 +123,7 @@ class SettingHandler(Handler[str]):
             raise InvalidField("", f"{setting.name} is in the wrong section", hint=hint)
         scope = Scope(bucket=owner["bucket"]) if self.of_buckets else scope_named(self.context, **owner)
         require_scope(setting, scope)
-        if owner and (spelled := scope_words(self.context, scope).partition(" ")[2]) not in owner.values():
+        if owner and (spelled := format_scope(self.context, scope).partition(" ")[2]) not in owner.values():
             raise InvalidField("", f"a file must call a {scope.level} by its name", hint=f"write {spelled}")
         return setting, scope
 

@@ -14,11 +14,11 @@ from dwd.api.admin import iam, users
 from dwd.api.admin.kinds.fields import (
     Bytes,
     PolicyDocument,
-    blaming,
-    conceal,
+    attribute_errors_to,
     encode_policy,
     require_version,
     reserve_name,
+    wrap_secret,
 )
 from dwd.api.admin.kinds.handler import (
     Call,
@@ -42,7 +42,7 @@ from dwd.meta.core.control.rows import AccessKeyRow, BoxKind, Standing, UserRow
 from dwd.meta.core.control.users import KEYS_PER_USER_MAX, USERS_MAX
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret
 from dwd.net.keys.keyring import Keyring
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 _EPOCH, _MILLISECOND = datetime.fromtimestamp(0, UTC), timedelta(milliseconds=1)
 _LAST_UNIX_MS = (datetime.max.replace(tzinfo=UTC) - _EPOCH) // _MILLISECOND
@@ -103,7 +103,7 @@ class UserHandler(Handler[UserEntry]):
             if row.name != entities.STS_USER
             and not any(is_system(self.view, row.name) and self.view.buckets(row.name) for is_system in system)
         )
-        return dict(await in_turns(collect(entries, ENTRIES_A_TURN)))
+        return dict(await run_in_steps(collect(entries, ENTRIES_A_TURN)))
 
     def list_references(self, _name: str, entry: UserEntry) -> Iterable[Reference]:
         yield from refer_to_policies(entry.policies)
@@ -143,7 +143,7 @@ class UserHandler(Handler[UserEntry]):
         if wanted.policies:
             iam.require_active(self.context)
         if wanted.no_new_buckets:
-            with blaming("no_new_buckets"):
+            with attribute_errors_to("no_new_buckets"):
                 users.require_limitable(self.context, admin=wanted.admin)
         if wanted.minio_compatible != current.minio_compatible:
             require_version(self.context, "MinIO compatibility", entities.MINIO_USER_VERSION)
@@ -152,15 +152,15 @@ class UserHandler(Handler[UserEntry]):
 
     def _decode(self, row: UserRow) -> UserEntry:
         attributes = self.view.iam(Entity.USER, row.name)
-        shared = self.view.federal_quota(Holder.USER, row.name) if self.view.federation() else NO_QUOTA
+        shared = self.view.federation_quota(Holder.USER, row.name) if self.view.federation() else NO_QUOTA
         return UserEntry(
             admin=row.admin,
             enabled=row.standing is Standing.ENABLED,
             no_new_buckets=entities.NO_NEW_BUCKETS in attributes,
             minio_compatible=entities.MINIO_USER in attributes,
-            policies=tuple(Entity.POLICY.among(attributes)),
-            groups=tuple(Entity.GROUP.among(attributes)),
-            roles=tuple(Entity.ROLE.among(attributes)),
+            policies=tuple(Entity.POLICY.list_referenced(attributes)),
+            groups=tuple(Entity.GROUP.list_referenced(attributes)),
+            roles=tuple(Entity.ROLE.list_referenced(attributes)),
             quota=_decode_quota(self.view.quota(Holder.USER, row.name)),
             quota_all_regions=_decode_quota(shared),
         )
@@ -178,7 +178,7 @@ class KeyHandler(Handler[KeyEntry]):
             more = page.more and bool(page.boxes)
         ring, rows = self.context.keyring().for_purpose(PURPOSE), (self.view.access_key(key).key for key in ids)
         entries = ((row.access_key, self._decode(row, ring)) for row in rows if row and row.user != entities.STS_USER)
-        keys = dict(await in_turns(collect(entries, ENTRIES_A_TURN)))
+        keys = dict(await run_in_steps(collect(entries, ENTRIES_A_TURN)))
         self._ids_by_user = defaultdict[str, set[str]](set)
         for name, key in keys.items():
             self._ids_by_user[key.user].add(name)
@@ -213,8 +213,8 @@ class KeyHandler(Handler[KeyEntry]):
             if expires <= self.context.clock.unix_ms():
                 raise InvalidField("expires", "the key has expired", hint="remove it, or choose a time in the future")
         if wanted.policy is not None:
-            with blaming("policy"):
-                fields["policy"] = await iam.checked_policy(encode_policy(wanted.policy), self.context)
+            with attribute_errors_to("policy"):
+                fields["policy"] = await iam.validate_policy(encode_policy(wanted.policy), self.context)
         return [Call("Admin/CreateAccessKey", fields), *([] if wanted.enabled else [switch])]
 
     async def plan_removal(self, name: str, _current: KeyEntry) -> list[Call]:
@@ -224,7 +224,7 @@ class KeyHandler(Handler[KeyEntry]):
         limits = self.view.iam(Entity.KEY, row.access_key)
         return KeyEntry(
             user=row.user,
-            secret=conceal(decrypt_secret(ring, row.access_key, row.sealed_secret)),
+            secret=wrap_secret(decrypt_secret(ring, row.access_key, row.sealed_secret)),
             enabled=row.standing is Standing.ENABLED,
             expires=_decode_time(int(limits[entities.EXPIRES])) if entities.EXPIRES in limits else None,
             policy=json.loads(limits.get(entities.DOCUMENT, "null").encode()),

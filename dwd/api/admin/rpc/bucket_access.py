@@ -14,7 +14,7 @@ from dwd.meta.core.control.queries import GetUser
 from dwd.meta.core.control.rows import Standing
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.access.acl import Group
-from dwd.objects.access.actions import actions_like
+from dwd.objects.access.actions import match_actions
 from dwd.objects.access.keys import is_known_key
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.public import BLOCK_NAMES
@@ -27,7 +27,7 @@ from dwd.pb.admin.v1 import access_pb2_grpc
 
 class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
     async def ExplainAccess(self, request: pb.ExplainAccessRequest, context: Context) -> pb.ExplainAccessReply:
-        actions = actions_like(request.action if ":" in request.action else f"s3:{request.action}", on_cluster=True)
+        actions = match_actions(request.action if ":" in request.action else f"s3:{request.action}", on_cluster=True)
         if len(actions) != 1:
             raise InvalidArgument(
                 "access.one_action", "exactly one action is required", hint="for example s3:GetObject"
@@ -93,9 +93,9 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
         if not name:
             return Caller(user="", access_key="", admin=False), ""
         if name.startswith(ROLE):
-            role = await iam.current(self._context, Entity.ROLE, name.removeprefix(ROLE))
+            role = await iam.read_entity(self._context, Entity.ROLE, name.removeprefix(ROLE))
             caller = Caller(
-                user=name, access_key="", admin=False, rights=await policies.of_role(name.removeprefix(ROLE))
+                user=name, access_key="", admin=False, rights=await policies.build_role_rights(name.removeprefix(ROLE))
             )
             return caller, "the role is disabled" if DISABLED in role else ""
         user = (await meta.read(GetUser(name=name), deadline=self._context.deadline())).user
@@ -104,7 +104,7 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
                 "user.not_found", f"user {name[:63]!r} not found", hint="run `dwctl user list` to list users"
             )
         limits = meta.view.iam(Entity.KEY, key)
-        rights = await policies.of_user(meta.view.iam(Entity.USER, name), key=limits.get(DOCUMENT, ""))
+        rights = await policies.build_user_rights(meta.view.iam(Entity.USER, name), key=limits.get(DOCUMENT, ""))
         refusals = {
             "the user is disabled": user.standing is Standing.DISABLED,
             "the key is disabled": row is not None and row.standing is Standing.DISABLED,

@@ -23,7 +23,7 @@ from dwd.base.strong_buckets import PactState
 from dwd.meta.freshness import FRESHNESS_SECONDS
 from dwd.meta.view import ControlView
 from dwd.objects.read_through import open_seeding
-from dwd.objects.replication import checked_regions, refuse_old_disks, refuse_stale_copies
+from dwd.objects.replication import refuse_old_disks, refuse_stale_copies, validate_data_regions
 from dwd.pb.admin.v1 import bucket_regions_pb2 as pb
 from dwd.pb.admin.v1 import bucket_regions_pb2_grpc
 from dwd.regions.strong.core import bucket_config
@@ -44,7 +44,7 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         if request.regions and request.everywhere:
             raise InvalidArgument("geo.invalid_region", "specify either a list of regions or all regions, not both")
         if request.regions or request.everywhere:
-            after = replace(settings, regions=checked_regions(federation, request.regions), rules=())
+            after = replace(settings, regions=validate_data_regions(federation, request.regions), rules=())
             settings = await self._change_regions(request, federation, settings, after)
         if request.redirect and not any(
             region.s3_url for region in federation.charter.members() if settings.holds_all(region)
@@ -74,7 +74,10 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         self, bucket: str, settings: Replication, level: Consistency | None, deadline: float
     ) -> str:
         """Turns strong consistency on or off, and returns what the switch is still waiting for."""
-        switch, strong_config = self._context.regions.strong, self._context.regions.objects.meta.view.pact(bucket)
+        switch, strong_config = (
+            self._context.regions.strong,
+            self._context.regions.objects.meta.view.strong_config(bucket),
+        )
         if level is Consistency.STRONG:
             await switch.turn_on(bucket, settings, deadline=deadline)
         elif level is not None and strong_config is not None:
@@ -92,12 +95,12 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         if not request.relearn_without:
             return
         regions = self._context.regions
-        strong_config = regions.objects.meta.view.pact(request.bucket)
+        strong_config = regions.objects.meta.view.strong_config(request.bucket)
         if strong_config is None:
             raise InvalidArgument(
                 "geo.invalid_level", f"bucket {request.bucket} does not use strong consistency, so it has no voters"
             )
-        await regions.strong.absent(strong_config, relearn_without=request.relearn_without)
+        await regions.strong.describe_absent_voters(strong_config, relearn_without=request.relearn_without)
 
     async def _change_regions(
         self, request: pb.SetBucketRegionsRequest, federation: Federation, before: Replication, after: Replication
@@ -106,21 +109,21 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         if not request.with_stale_copies:
             await refuse_stale_copies(objects, federation, request.bucket, before, after, deadline=deadline)
         await refuse_old_disks(objects, federation, before, after)
-        return after.succeeding(before, federation, objects.clock.unix_ms())
+        return after.as_successor_of(before, federation, objects.clock.unix_ms())
 
     def _require_survival(
         self, bucket: str, federation: Federation, settings: Replication, level: Consistency | None
     ) -> None:
         strong_config, reason = (
-            self._context.regions.objects.meta.view.pact(bucket),
+            self._context.regions.objects.meta.view.strong_config(bucket),
             "it does not use strong consistency",
         )
         if level is Consistency.STRONG or (
             level is None and strong_config is not None and strong_config.state is PactState.ACTIVE
         ):
             config = federation.charter
-            survives, reason = bucket_config.survival(
-                config, strong_config or bucket_config.drafted(config, bucket, 0, settings)
+            survives, reason = bucket_config.assess_region_loss(
+                config, strong_config or bucket_config.build_config(config, bucket, 0, settings)
             )
             if survives:
                 return
@@ -134,18 +137,20 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         federation, settings = await self._read(bucket)
         regions, config = self._context.regions, federation.charter
         info = _build_info(regions.objects.meta.view, bucket, federation, settings)
-        if strong_config := regions.objects.meta.view.pact(bucket):
+        if strong_config := regions.objects.meta.view.strong_config(bucket):
             if strong_config.state is not PactState.ACTIVE and not waits_for:
-                waits_for = await regions.strong.obstacle(strong_config, deadline=self._context.deadline())
-            survives, survival = bucket_config.survival(config, strong_config)
+                waits_for = await regions.strong.find_blocker(strong_config, deadline=self._context.deadline())
+            survives, survival = bucket_config.assess_region_loss(config, strong_config)
             strong = pb.StrongBucketInfo(
                 state=strong_config.state.name.lower(),
                 waits_for=waits_for,
-                voters=[config.numbered(number).name for number in strong_config.voters],
+                voters=[config.region_by_number(number).name for number in strong_config.voters],
                 majority=strong_config.majority,
                 survives_region=survives,
                 survival=survival,
-                absent="" if strong_config.state is PactState.OPENING else await regions.strong.absent(strong_config),
+                absent=""
+                if strong_config.state is PactState.OPENING
+                else await regions.strong.describe_absent_voters(strong_config),
             )
             info.MergeFrom(pb.BucketRegionsInfo(consistency=Consistency.STRONG, strong=strong))
         return info

@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from dwd.api.admin.context import OPERATOR
 from dwd.api.admin.rpc.base import Context, Servicer
-from dwd.api.admin.rpc.objects import StreamedBody, in_chunks
+from dwd.api.admin.rpc.objects import StreamedBody, split_into_chunks
 from dwd.base import wire
 from dwd.base.errors import Conflict, DwError, InvalidArgument, InvariantViolation
 from dwd.base.header_format import CONTENT_TYPE_DEFAULT
@@ -40,7 +40,7 @@ class BulkServicer(Servicer, bulk_pb2_grpc.BulkServicer):
 
         async def put(entry: pb.PutObjectsRequest.Small) -> pb.BulkResult:
             headers = ObjectHeaders(content_type=entry.content_type or CONTENT_TYPE_DEFAULT)
-            async with current.part(Effect.WRITE, request.bucket, entry.key):
+            async with current.wrap_subrequest(Effect.WRITE, request.bucket, entry.key):
                 stored = await self._context.objects.put(
                     OPERATOR, request.bucket, entry.key, GivenBody(entry.data), headers=headers, deadline=deadline
                 )
@@ -53,7 +53,7 @@ class BulkServicer(Servicer, bulk_pb2_grpc.BulkServicer):
         deadline = self._context.deadline()
 
         async def get(entry: pb.GetObjectsRequest.Listed) -> pb.BulkResult:
-            async with current.part(Effect.READ, request.bucket, entry.key):
+            async with current.wrap_subrequest(Effect.READ, request.bucket, entry.key):
                 reader = await self._context.objects.open(OPERATOR, request.bucket, entry.key, deadline=deadline)
             if (reader.info.etag, reader.info.size) != (entry.etag, entry.size):
                 raise _make_changed_error(entry.key)
@@ -69,7 +69,7 @@ class BulkServicer(Servicer, bulk_pb2_grpc.BulkServicer):
             )
         byte_range = ByteRange(start=request.start, end=request.end)
         reader = await self._bucket(request.bucket).open(request.key, etag=request.etag, wanted=byte_range)
-        async with aclosing(in_chunks(reader.chunks())) as chunks:
+        async with aclosing(split_into_chunks(reader.chunks())) as chunks:
             async for chunk in chunks:
                 yield pb.ObjectChunk(data=chunk)
 

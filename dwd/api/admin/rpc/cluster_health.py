@@ -49,10 +49,10 @@ def assess_health(reply: pb.ClusterStatusReply) -> None:
         if n.audit_lost
     )
     if reply.uncounted_shards and not reply.unknown_shards:
-        reply.reasons.append(f"counting the blocks of {shards_named(reply.uncounted_shards)}")
+        reply.reasons.append(f"counting the blocks of {format_shard_list(reply.uncounted_shards)}")
 
 
-def shards_named(groups: Iterable[int]) -> str:
+def format_shard_list(groups: Iterable[int]) -> str:
     """Returns text such as "shard 1" or "shards 1, 2"."""
     numbers = [str(group) for group in groups]
     return f"shard{'s' if len(numbers) > 1 else ''} {', '.join(numbers)}"
@@ -65,7 +65,7 @@ def _check_nodes(reply: pb.ClusterStatusReply) -> Iterator[str]:
             yield f"node {name} is {node.state}"
         if node.clock_off:
             yield (
-                f"node {name}: clock is {offset(node.clock_offset_seconds)} the other nodes; it cannot lead any group"
+                f"node {name}: clock is {format_clock_offset(node.clock_offset_seconds)} the other nodes; it cannot lead any group"
             )
         if node.full:
             yield f"node {name}: data disk is full ({node.full}); shards that need its vote reject new objects"
@@ -106,11 +106,11 @@ def _check_devices(reply: pb.ClusterStatusReply) -> Iterator[str]:
 
 def _check_blocks(reply: pb.ClusterStatusReply) -> Iterator[str]:
     if reply.unknown_shards:
-        yield f"usage of {shards_named(reply.unknown_shards)} is unknown: no leader responded in time"
+        yield f"usage of {format_shard_list(reply.unknown_shards)} is unknown: no leader responded in time"
     if reply.redundancy.blocks_degraded:
         yield f"{counted(reply.redundancy.blocks_degraded, 'block is', 'blocks are')} not fully redundant"
 
 
-def offset(seconds: float) -> str:
+def format_clock_offset(seconds: float) -> str:
     """Formats a clock offset, such as "1.5 s ahead of" or "0.7 s behind"."""
     return f"{abs(seconds):.1f} s {'ahead of' if seconds > 0 else 'behind'}"

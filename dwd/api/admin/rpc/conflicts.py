@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.base import Context, Servicer
-from dwd.api.admin.rpc.objects import streamed
+from dwd.api.admin.rpc.objects import stream_object
 from dwd.api.plugins.access import CONTENTS
 from dwd.base.crdt.register import Register
 from dwd.base.crdt.resolutions import origin_of
@@ -18,22 +18,22 @@ from dwd.base.regions import Federation, FederationConfig
 from dwd.base.replication import REPLICATION, Strategy, encode_replication
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.replication.conflict_commands import ConflictRecord, ConflictsPage, Keep
-from dwd.meta.core.shard.replication.conflict_resolution import changed
+from dwd.meta.core.shard.replication.conflict_resolution import make_changed_error
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.at_rest import object_encryption
-from dwd.objects.context import converted, fresh_bucket
-from dwd.objects.core.checksums import unwrapped
+from dwd.objects.context import collect_yielding, fresh_bucket
+from dwd.objects.core.checksums import unwrap_checksum
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.core.names import KEY
-from dwd.objects.documents import keep_document
+from dwd.objects.documents import store_document
 from dwd.pb.admin.v1 import admin_pb2, conflicts_pb2_grpc
 from dwd.pb.admin.v1 import conflicts_pb2 as pb
 from dwd.regions.conflicts import inbox
-from dwd.regions.conflicts.hook import Webhooks, hook_missing, merge_by
-from dwd.regions.conflicts.inbox import dot_of
-from dwd.regions.conflicts.resolution import OpenConflict, usual_suffix
-from dwd.regions.conflicts.strategies import against_merging, plan_for, resolver_region, writer_of
+from dwd.regions.conflicts.hook import Webhooks, merge_with_hook, missing_hook_error
+from dwd.regions.conflicts.inbox import parse_conflict_id
+from dwd.regions.conflicts.resolution import OpenConflict, default_conflict_suffix
+from dwd.regions.conflicts.strategies import explain_merge_obstacle, plan_for, resolver_region, writer_of
 
 PREVIEW_BYTES = 1_024
 KEEP_DAYS_MAX = 3_650
@@ -55,12 +55,15 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         federation, row = await self._bucket(request.bucket)
         config, (after_id, _, after_key) = federation.charter, request.after.partition(":")
         if request.region not in {"", *(region.name for region in config.regions)}:
-            config.named(request.region)  # raises; the losers of removed regions can still be listed
+            config.region_by_name(request.region)  # raises; the losers of removed regions can still be listed
         query = ConflictsPage(
-            bucket=row.name, prefix=request.prefix, after_key=after_key, after_dot=inbox.dot_of(after_id or "0")
+            bucket=row.name,
+            prefix=request.prefix,
+            after_key=after_key,
+            after_dot=inbox.parse_conflict_id(after_id or "0"),
         )
         page = await inbox.page(self._context.meta, query, deadline=self._context.deadline())
-        infos = await converted(self._describe_conflict(row, record, config) for record in page.records)
+        infos = await collect_yielding(self._describe_conflict(row, record, config) for record in page.records)
         return pb.ListConflictsReply(
             conflicts=[info for info in infos if request.region in {"", info.loser.region}],
             next_after=f"{infos[-1].id}:{infos[-1].key}" if page.more else "",
@@ -88,7 +91,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
                 "objects.no_such_key", "the current side is a deletion", hint="only the conflicting version has content"
             )
         objects, deadline = self._context.regions.objects, self._context.deadline()
-        async for reply in streamed(await inbox.open_side(objects, row, side, side.size, deadline=deadline)):
+        async for reply in stream_object(await inbox.open_side(objects, row, side, side.size, deadline=deadline)):
             if reply.HasField("head") and not request.current:  # a record's row has its name in place of a time
                 reply.head.modified_unix_ms = stamp_ms(origin_of(record.loser))
             yield reply
@@ -100,7 +103,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         new_key = await resolve(case, federation, request, self._context.regions.webhooks, deadline=deadline)
         return pb.ConflictOutcome(
             key=record.key,
-            id=inbox.id_of(record.loser.dot),
+            id=inbox.format_conflict_id(record.loser.dot),
             kept=request.keep,
             new_key=new_key,
             who=case.who,
@@ -118,7 +121,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         for decision in await inbox.decisions(self._context.meta, row.name, deadline=self._context.deadline()):
             reply.decisions.add(
                 key=decision.key,
-                id=inbox.id_of(decision.dot),
+                id=inbox.format_conflict_id(decision.dot),
                 kept=decision.keep.name.lower(),
                 new_key=decision.key + decision.suffix if decision.suffix else "",
                 who=decision.who,
@@ -149,7 +152,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
 
     async def _find_conflict(self, row: BucketRow, key: str, conflict_id: str) -> ConflictRecord:
         KEY.check(key)
-        dot = inbox.dot_of(conflict_id) if conflict_id else None
+        dot = inbox.parse_conflict_id(conflict_id) if conflict_id else None
         return await inbox.find(self._context.meta, row.name, key, dot, deadline=self._context.deadline())
 
     async def _preview(self, row: BucketRow, side: ObjectRow) -> tuple[bytes, str]:
@@ -179,8 +182,8 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         conflicting = _describe_side(record.loser, record.loser_row, config)
         return pb.ConflictInfo(
             key=record.key,
-            id=inbox.id_of(record.loser.dot),
-            seen=inbox.id_of(record.seen),
+            id=inbox.format_conflict_id(record.loser.dot),
+            seen=inbox.format_conflict_id(record.current_stamp),
             current=current,
             loser=conflicting,
             differing=sorted({name for name, _ in set(current.metadata.items()) ^ set(conflicting.metadata.items())}),
@@ -214,20 +217,20 @@ async def resolve(
         )
     case.context.gate.require_open()
     if keep is Keep.BOTH:
-        suffix = choice.suffix or usual_suffix(case.record, federation.charter)
+        suffix = choice.suffix or default_conflict_suffix(case.record, federation.charter)
         await case.keep_both(suffix, deadline=deadline)
         return case.record.key + suffix
-    if dot_of(choice.seen) != case.record.seen:
-        raise changed()
+    if parse_conflict_id(choice.seen) != case.record.current_stamp:
+        raise make_changed_error()
     if keep is not Keep.MERGED:
         await case.keep_one(keep, deadline=deadline)
-    elif obstacle := against_merging(case.record):
+    elif obstacle := explain_merge_obstacle(case.record):
         raise InvalidArgument(
             "geo.conflict_choice", f"cannot merge the conflict: {obstacle}", hint="keep one version, or both"
         )
     else:
         hook = choice.hook or case.context.meta.view.replication(case.row.name).hook
-        await merge_by(webhooks, hook, case, federation.charter, deadline=deadline)
+        await merge_with_hook(webhooks, hook, case, federation.charter, deadline=deadline)
     return ""
 
 
@@ -250,9 +253,9 @@ async def set_strategy(context: AdminContext, bucket: str, *, name: str, hook: s
         hook = hook or before.hook
         remote = context.meta.view.remote(hook.partition("/")[0])
         if remote is None or not remote.endpoint:
-            raise hook_missing(hook)
+            raise missing_hook_error(hook)
     after = replace(before, strategy=strategy, hook=hook, conflict_keep_days=keep_days or before.conflict_keep_days)
-    await keep_document(
+    await store_document(
         context.regions.objects, bucket, REPLICATION, encode_replication(after), deadline=context.deadline()
     )
 
@@ -261,7 +264,7 @@ def _describe_side(register: Register | None, row: ObjectRow | None, config: Fed
     side = pb.ConflictSide(deleted=True)
     if row is not None:
         side = pb.ConflictSide(
-            size=row.size, etag=row.etag, checksum=unwrapped(row.checksum), metadata=_collect_metadata(row)
+            size=row.size, etag=row.etag, checksum=unwrap_checksum(row.checksum), metadata=_collect_metadata(row)
         )
     if register is not None:
         side.region, side.written_unix_ms = writer_of(register, config).name, stamp_ms(origin_of(register))

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from dwd.api.admin.context import OPERATION_SECONDS, AdminContext
 from dwd.api.admin.rpc import members, recovery
 from dwd.api.admin.rpc.base import Context, Servicer
-from dwd.api.admin.rpc.leaders import at_leader, from_node, stub_of
+from dwd.api.admin.rpc.leaders import is_forwarded_call, run_on_leader, stub_of
 from dwd.api.admin.rpc.raft_status import raft_status
 from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import GroupId, NodeId, hex_id, parse_hex_id
@@ -30,15 +30,15 @@ class ConsensusServicer(Servicer, consensus_pb2_grpc.ConsensusServicer):
         return await raft_status(self._context, groups, local=request.local)
 
     async def ChangeMembers(self, request: pb.ChangeMembersRequest, context: Context) -> pb.ChangeMembersReply:
-        return await members.change_members(self._context, request, forwarded=from_node(context))
+        return await members.change_members(self._context, request, forwarded=is_forwarded_call(context))
 
     async def TransferLeadership(
         self, request: pb.TransferLeadershipRequest, context: Context
     ) -> pb.TransferLeadershipReply:
-        return await transfer_leadership(self._context, request, forwarded=from_node(context))
+        return await transfer_leadership(self._context, request, forwarded=is_forwarded_call(context))
 
     async def CompactGroup(self, request: pb.CompactGroupRequest, context: Context) -> pb.CompactGroupReply:
-        return await compact_group(self._context, request, forwarded=from_node(context))
+        return await compact_group(self._context, request, forwarded=is_forwarded_call(context))
 
     async def PlanRecovery(self, request: pb.PlanRecoveryRequest, context: Context) -> pb.RecoveryPlan:
         return await recovery.plan_recovery(self._context, request.places)
@@ -81,7 +81,7 @@ async def transfer_leadership(
 
     Raises NotFound, SafetyRefused, DeadlineExceeded or Unavailable.
     """
-    return await at_leader(
+    return await run_on_leader(
         context,
         GroupId(request.group),
         forwarded=forwarded,

@@ -6,12 +6,12 @@ import re
 from collections.abc import Iterator, Sequence
 
 from dwd.api.admin.events.reader import read_history
-from dwd.api.admin.filters import bucket_filter, unknown
+from dwd.api.admin.filters import make_unknown_word_error, parse_bucket_filter
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.base import subjects
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import event_name, hex_id, parse_event_name, parse_hex_id, parse_job_name
-from dwd.base.short_ids import chosen_id
+from dwd.base.short_ids import resolve_id_prefix
 from dwd.meta.core.control.events import table
 from dwd.meta.core.control.events.commands import EventRow, GetEvent, ListEvents, Severity
 from dwd.meta.core.control.queries import Topology
@@ -65,7 +65,7 @@ class EventsServicer(Servicer, events_pb2_grpc.EventsServicer):
             before=parse_event_name(request.before) if request.before else 0,
             since_unix_ms=request.since_unix_ms,
             about=tuple(_list_subjects(request, self._context.meta.view.topology())),
-            kinds=checked_kinds([kind.lower() for kind in request.kinds]),
+            kinds=validate_event_kinds([kind.lower() for kind in request.kinds]),
             severity=Severity.WARNING if request.warnings else Severity.INFO,
             latest=request.latest,
             limit=request.limit or LIST_DEFAULT,
@@ -73,7 +73,9 @@ class EventsServicer(Servicer, events_pb2_grpc.EventsServicer):
         for kind in sorted(set(query.kinds) - KINDS):
             sample, _ = await read_history(self._context, ListEvents(kinds=(kind,), latest=True, limit=1))
             if not sample.events:
-                raise unknown("event kind", kind, KINDS, "run `dwctl events` to see the kind of each event")
+                raise make_unknown_word_error(
+                    "event kind", kind, KINDS, "run `dwctl events` to see the kind of each event"
+                )
         page, stale = await read_history(self._context, query)
         return pb.ListEventsReply(
             events=map(event_message, page.events),
@@ -118,18 +120,18 @@ def node_subject(topology: Topology, wanted: str) -> str:
     names |= {hex_id(row.node): row.name for row in topology.nodes}
     if wanted in names.values():
         return subjects.node(wanted)
-    return subjects.node(names[chosen_id(wanted, names, what="node", see="dwctl node list")])
+    return subjects.node(names[resolve_id_prefix(wanted, names, what="node", see="dwctl node list")])
 
 
 def device_subject(topology: Topology, wanted: str) -> str:
     """Returns a device's event subject. A removed node's device needs its full id. Raises NotFound, InvalidArgument."""
     if _WHOLE_ID.fullmatch(wanted) is None:
         known = {hex_id(row.device): "" for row in topology.devices}
-        wanted = chosen_id(wanted, known, what="device", see="dwctl device list")
+        wanted = resolve_id_prefix(wanted, known, what="device", see="dwctl device list")
     return subjects.device(parse_hex_id(wanted))
 
 
-def checked_kinds(kinds: Sequence[str]) -> tuple[str, ...]:
+def validate_event_kinds(kinds: Sequence[str]) -> tuple[str, ...]:
     """Validates the number and syntax of event kinds. Raises InvalidArgument."""
     if len(kinds) > table.KINDS_MAX or not all(table.is_kind(kind) for kind in kinds):
         raise InvalidArgument(
@@ -147,7 +149,7 @@ def _list_subjects(request: pb.ListEventsRequest, topology: Topology) -> Iterato
     if request.device:
         yield device_subject(topology, request.device)
     if request.bucket:
-        yield subjects.bucket(bucket_filter(request.bucket))
+        yield subjects.bucket(parse_bucket_filter(request.bucket))
     if request.HasField("shard"):
         yield subjects.group(request.shard)
     if request.node:

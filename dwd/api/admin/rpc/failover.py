@@ -21,11 +21,11 @@ from dwd.regions.failover.waivers import waive_refused_changes
 
 class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
     async def ShowRegionHealth(self, request: pb.ShowRegionHealthRequest, context: Context) -> pb.ShowRegionHealthReply:
-        matrix = await self._context.regions.failover.matrix()
+        matrix = await self._context.regions.failover.read_health_matrix()
         return pb.ShowRegionHealthReply(
             seen_from=matrix.federation.own.name,
-            partition=matrix.partition().value,
-            out_of_reach=matrix.out_of_reach(),
+            partition=matrix.classify_partition().value,
+            out_of_reach=matrix.list_unreachable(),
             regions=[_describe_health(matrix, region) for region in matrix.federation.charter.members()],
         )
 
@@ -52,7 +52,7 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
         ]
         if federation_of(await self._context.meta.read(GetCharter(), deadline=self._context.deadline())) is None:
             return pb.ListFailoversReply(failovers=local)
-        config = await self._context.regions.failover.charter()
+        config = await self._context.regions.failover.read_config()
         cross_region = [_describe_failover(config, record) for record in reversed(config.failovers)]
         return pb.ListFailoversReply(
             failovers=merge(cross_region, local, key=lambda failover: -failover.began_unix_ms),
@@ -61,16 +61,19 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
 
     async def SetAutoFailover(self, request: pb.AutoFailover, context: Context) -> pb.AutoFailover:
         failover = self._context.regions.failover
-        config = await failover.change(lambda config: transitions.automate(config, request.after_seconds))
+        config = await failover.change(lambda config: transitions.set_auto_failover(config, request.after_seconds))
         return self._describe_automatic(config)
 
     async def UndrainRegion(self, request: pb.UndrainRegionRequest, context: Context) -> pb.RegionHealth:
         failover = self._context.regions.failover
-        if request.force and (region := (await failover.charter()).named(request.name)).state is RegionState.FENCED:
+        if (
+            request.force
+            and (region := (await failover.read_config()).region_by_name(request.name)).state is RegionState.FENCED
+        ):
             await waive_refused_changes(failover, region)
-            return _describe_health(await failover.matrix(), region)
+            return _describe_health(await failover.read_health_matrix(), region)
         config = await failover.change(lambda config: transitions.reopen(config, request.name))
-        return _describe_health(await failover.matrix(), config.named(request.name))
+        return _describe_health(await failover.read_health_matrix(), config.region_by_name(request.name))
 
     def _describe_automatic(self, config: FederationConfig) -> pb.AutoFailover:
         hold_ms = transitions.compute_hold_ms(config, self._context.clock.unix_ms())
@@ -85,13 +88,13 @@ def _describe_health(matrix: Matrix, region: Region) -> pb.RegionHealth:
         state=region.state.name.lower(),
         witness=region.witness,
         takes_writes=region.takes_writes,
-        clients_go_to=matrix.federation.charter.numbered(region.successor).name if region.successor else "",
+        clients_go_to=matrix.federation.charter.region_by_number(region.successor).name if region.successor else "",
         seeding=region.seeding,
         evidence=evidence,
         observations=[
             pb.RegionObservation(
                 by=matrix.names[observer],
-                hears=observation.hears,
+                hears=observation.is_reachable,
                 phi=observation.phi,
                 round_trip_seconds=None if observation.trouble else observation.round_trip_ms / 1000,
                 lag_seconds=None if observation.arrears is None else observation.arrears.age_ms / 1000,
@@ -107,8 +110,8 @@ def _describe_failover(config: FederationConfig, record: Failover) -> pb.Failove
     return pb.FailoverInfo(
         name=record.name,
         manner=record.manner.value,
-        source=config.numbered(record.source).name,
-        target=config.numbered(record.target).name,
+        source=config.region_by_number(record.source).name,
+        target=config.region_by_number(record.target).name,
         outcome=record.outcome.value,
         by=record.by,
         reason=record.reason,

@@ -16,7 +16,7 @@ from dwd.base.regions import Federation, Region, RegionState
 from dwd.base.settings.declaration import Stored
 from dwd.base.settings.keys import Scope
 from dwd.base.units import format_bytes
-from dwd.base.versions import is_displaced
+from dwd.base.versions import is_hidden_version
 from dwd.meta.core.control.queries import GetBucket, GetTopology
 from dwd.meta.core.shard.replication.queries import Delivery, Sighting, SurveyFailures, SurveyKey
 from dwd.meta.core.shard.replication.rows import Backlog
@@ -52,7 +52,7 @@ class LinkState(StrEnum):
 
 class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
     async def GeoStatus(self, request: pb.GeoStatusRequest, context: Context) -> pb.GeoStatusReply:
-        federation, peers = await chosen(self._context)
+        federation, peers = await select_peer_regions(self._context)
         all_backlogs = await backlogs(self._context.meta, deadline=self._context.deadline())
 
         async def link_to(region: Region) -> pb.GeoLink:
@@ -65,7 +65,7 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
 
     async def GeoLag(self, request: pb.GeoLagRequest, context: Context) -> pb.GeoLagReply:
         meta, bucket, deadline = self._context.meta, request.bucket, self._context.deadline()
-        config = (await chosen(self._context, bucket))[0].charter
+        config = (await select_peer_regions(self._context, bucket))[0].charter
         entries: list[tuple[GroupId | None, Backlog]] = []
         if request.by_shard:
             for group in meta.holders(bucket) if bucket else meta.shards():
@@ -76,7 +76,7 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
             entries += [(None, backlog) for backlog in await backlogs(meta, bucket=bucket, deadline=deadline)]
         reply = pb.GeoLagReply(more=len(entries) > LISTED_MAX)
         for shard, backlog in sorted(entries, key=lambda pair: pair[1].oldest)[:LISTED_MAX]:
-            region = config.numbered(backlog.region).name
+            region = config.region_by_number(backlog.region).name
             reply.backlogs.add(bucket=backlog.bucket, region=region, shard=shard, lag=self._summarize_lag([backlog]))
         return reply
 
@@ -84,7 +84,7 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
         meta, bucket, deadline = self._context.meta, request.bucket, self._context.deadline()
         if not bucket or not request.key:
             raise InvalidArgument("geo.selection", "a bucket and a key are required")
-        _, peers = await chosen(self._context, bucket, request.region)
+        _, peers = await select_peer_regions(self._context, bucket, request.region)
         reply = pb.GeoChanges()
         for region in filter(meta.view.replication(bucket).holds, peers):
             query = SurveyKey(bucket=bucket, region=region.number, key=request.key)
@@ -106,7 +106,9 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
         meta, deadline = self._context.meta, self._context.deadline()
         changes: list[pb.GeoChange] = []
         for bucket, region in await self._find_dead_letters(request):
-            async for page in dead_letters.pages(meta, bucket, region.number, key=request.key, deadline=deadline):
+            async for page in dead_letters.list_dead_letters(
+                meta, bucket, region.number, key=request.key, deadline=deadline
+            ):
                 changes += [self._change(bucket, region, letter, Cause.REFUSED) for letter in page]
                 if len(changes) > LISTED_MAX:
                     return pb.GeoChanges(changes=changes[:LISTED_MAX], more=True)
@@ -127,13 +129,13 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
         return await self._compare(request, mend=True)
 
     async def GetBandwidth(self, request: pb.GetBandwidthRequest, context: Context) -> pb.BandwidthReply:
-        _, peers = await chosen(self._context, region=request.region)
+        _, peers = await select_peer_regions(self._context, region=request.region)
         topology = await self._context.meta.read(GetTopology(), deadline=self._context.deadline())
         return pb.BandwidthReply(limits=[self._describe_limit(peer, topology) for peer in peers])
 
     async def SetBandwidth(self, request: pb.SetBandwidthRequest, context: Context) -> pb.BandwidthReply:
-        federation, _ = await chosen(self._context, region=request.region)
-        region = federation.charter.named(request.region)
+        federation, _ = await select_peer_regions(self._context, region=request.region)
+        region = federation.charter.region_by_name(request.region)
         requested = parse_edit(BANDWIDTH, request.schedule.strip() or None, region=region.number)
         await change(self._context, [requested], by=str(peer_of(context)))
         return pb.BandwidthReply(limits=[self._describe_limit(region, self._context.meta.view.topology())])
@@ -141,7 +143,7 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
     async def _find_dead_letters(self, selection: pb.GeoSelection) -> list[tuple[str, Region]]:
         if selection.key and not selection.bucket:
             raise InvalidArgument("geo.selection", "a key requires a bucket")
-        _, peers = await chosen(self._context, selection.bucket, selection.region)
+        _, peers = await select_peer_regions(self._context, selection.bucket, selection.region)
         all_backlogs = await backlogs(self._context.meta, bucket=selection.bucket, deadline=self._context.deadline())
         return [
             (backlog.bucket, peer)
@@ -156,7 +158,7 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
         token = _NEXT.fullmatch(request.next or "0:0:")
         if token is None:
             raise InvalidArgument("geo.selection", "`next` is not a value from an earlier response")
-        federation, peers = await chosen(self._context, request.bucket, request.region)
+        federation, peers = await select_peer_regions(self._context, request.bucket, request.region)
         if not peers:
             why = "is a witness" if federation.own.witness else "is the only region that stores objects"
             message = f"nothing to compare: region {federation.own.name} {why}"
@@ -215,7 +217,7 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
             bucket=bucket,
             key=one.slot.key,
             version=version_name(one.slot.name),
-            kind="conflict record" if is_displaced(one.slot.name) else "deletion" if one.deleted else "write",
+            kind="conflict record" if is_hidden_version(one.slot.name) else "deletion" if one.deleted else "write",
             region=region.name,
             state=state,
             bytes=one.size,
@@ -236,13 +238,15 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
         return pb.BandwidthLimit(region=region.name, schedule=schedule, bytes_per_second=rate)
 
 
-async def chosen(context: AdminContext, bucket: str = "", region: str = "") -> tuple[Federation, tuple[Region, ...]]:
+async def select_peer_regions(
+    context: AdminContext, bucket: str = "", region: str = ""
+) -> tuple[Federation, tuple[Region, ...]]:
     """Returns the federation and its peer regions, or only the named peer. Raises NotFound or InvalidArgument."""
     federation = await context.regions.paxos.federation(deadline=context.deadline())
     if bucket and (await context.meta.read(GetBucket(name=bucket), deadline=context.deadline())).bucket is None:
         raise NotFound("objects.no_such_bucket", f"bucket {bucket[:64]!r} not found", hint="see `dwctl bucket list`")
     peers = () if federation.own.witness else federation.peers()
-    if region and federation.charter.named(region) not in peers:
+    if region and federation.charter.region_by_name(region) not in peers:
         raise InvalidArgument(
             "geo.no_peer",
             f"this region does not replicate objects to {region}",
@@ -261,7 +265,7 @@ async def link_state(
         if end.state is RegionState.PAUSED:
             return LinkState.PAUSED, f"until `dwctl region resume {end.name}`"
     try:
-        await context.regions.paxos.greet(region, federation.charter, deadline=context.deadline(STEP_SECONDS))
+        await context.regions.paxos.exchange_config(region, federation.charter, deadline=context.deadline(STEP_SECONDS))
     except DwError as error:
         return LinkState.UNREACHABLE, error.message
     return await _classify_reachable_link(context, region, backlogs)
@@ -290,9 +294,9 @@ async def _find_blocker(context: AdminContext, backlog: Backlog) -> str:
     batches.
     """
     meta, bucket = context.meta, backlog.bucket
-    if not meta.view.shared_bucket(bucket):
+    if not meta.view.shared_bucket_id(bucket):
         return "the bucket is not shared; run `dwctl region accounts` to see why"
-    for route, error in context.regions.sender.troubles().items():
+    for route, error in context.regions.sender.route_errors().items():
         if (route.bucket, route.region) == (bucket, backlog.region):
             return error.message
     query, deadline = SurveyFailures(bucket=bucket, region=backlog.region, parked=False), context.deadline()

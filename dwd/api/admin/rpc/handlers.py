@@ -16,7 +16,7 @@ Servicers = Callable[[str], Awaitable[Any]]
 """Returns the servicer for a key of `BUILDS`, such as "Jobs". Raises Unavailable."""
 
 
-async def implementation(servicers: Servicers, method: str) -> Any:
+async def resolve_method(servicers: Servicers, method: str) -> Any:
     """Returns the bound method that serves a call such as "Jobs/StartJob"."""
     service, _, name = method.partition("/")
     return getattr(await servicers(method if method in BUILDS else service), name)
@@ -38,10 +38,10 @@ class AdminHandlers(grpc.GenericRpcHandler):
         descriptor = method_descriptor(method)
 
         async def reply(request: Any, context: Any) -> Any:
-            return await (await implementation(self._servicers, method))(request, context)
+            return await (await resolve_method(self._servicers, method))(request, context)
 
         async def replies(request: Any, context: Any) -> AsyncGenerator[Any, None]:
-            async with aclosing((await implementation(self._servicers, method))(request, context)) as source:
+            async with aclosing((await resolve_method(self._servicers, method))(request, context)) as source:
                 async for message in source:
                     yield message
 

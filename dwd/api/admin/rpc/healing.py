@@ -8,9 +8,9 @@ from string import hexdigits
 from typing import Any, TypeVar
 
 from dwd.api.admin.context import PEER_SECONDS, AdminContext
-from dwd.api.admin.filters import bucket_filter, no_match
+from dwd.api.admin.filters import make_filter_error, parse_bucket_filter
 from dwd.api.admin.rpc.base import Context, Servicer, ask_nodes
-from dwd.api.admin.rpc.cluster_health import shards_named
+from dwd.api.admin.rpc.cluster_health import format_shard_list
 from dwd.api.admin.rpc.protection import report_local_protection, sum_protection
 from dwd.api.admin.rpc.redundancy import bucket_redundancy, encode_redundancy, local_redundancy, survival
 from dwd.api.admin.settings.changes import change, parse_edit
@@ -22,7 +22,7 @@ from dwd.blocks.healing.core.heal_settings import EXPOSURE_MINUTES, PACE
 from dwd.blocks.healing.core.needs import Cause, Urgency
 from dwd.blocks.healing.heal_queue import DeferredRepair
 from dwd.blocks.healing.repair_log import LIMIT_MAX, Entry, RepairFilter, RepairState
-from dwd.blocks.placement.stored import single_copy_buckets
+from dwd.blocks.placement.stored import count_single_copy_buckets
 from dwd.meta.core.control.rows import NodeRow
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.guard import peer_of
@@ -38,39 +38,39 @@ AUTO = "auto"
 class HealingServicer(Servicer, heal_pb2_grpc.HealingServicer):
     async def HealStatus(self, request: pb.HealStatusRequest, context: Context) -> pb.HealStatusReply:
         if request.local:
-            return status_here(self._context)
-        return await cluster_healing(self._context)
+            return get_local_heal_status(self._context)
+        return await fetch_heal_status(self._context)
 
     async def BucketHolding(self, request: pb.BucketHoldingRequest, context: Context) -> pb.BucketHoldingReply:
         own = local_redundancy(self._context, request.bucket)
         if request.local:
             return own
         local_request = pb.BucketHoldingRequest(bucket=request.bucket, local=True)
-        answers = await everywhere(self._context, "BucketHolding", local_request, own)
+        answers = await call_on_all_nodes(self._context, "BucketHolding", local_request, own)
         shards = [survival(shard) for _, answer in answers if answer is not None for shard in answer.shards]
         redundancy = await bucket_redundancy(self._context, request.bucket, shards, silent=_list_unreachable(answers))
         return encode_redundancy(request.bucket, redundancy)
 
     async def ListRepairs(self, request: pb.ListRepairsRequest, context: Context) -> pb.ListRepairsReply:
         criteria = wanted_repairs(request)
-        local = await repairs_here(self._context, criteria)
+        local = await list_local_repairs(self._context, criteria)
         if request.local:
             return local
         local_request = pb.ListRepairsRequest()
         local_request.CopyFrom(request)
         local_request.local = True
-        answers = await everywhere(self._context, "ListRepairs", local_request, local)
+        answers = await call_on_all_nodes(self._context, "ListRepairs", local_request, local)
         repairs = [repair for _, answer in answers if answer is not None for repair in answer.repairs]
         repairs.sort(key=lambda repair: -repair.at_ms)
         return pb.ListRepairsReply(repairs=repairs[: criteria.limit], unreachable=_list_unreachable(answers))
 
     async def RetryRepairs(self, request: pb.RetryRepairsRequest, context: Context) -> pb.RetryRepairsReply:
         block = _parse_block_id(request.block) if request.block else None
-        own = pb.RetryRepairsReply(retried=self._context.healing.queue.unpark(block))
+        own = pb.RetryRepairsReply(retried=self._context.healing.queue.retry_deferred(block))
         if request.local:
             return own
         local_request = pb.RetryRepairsRequest(local=True, block=request.block)
-        answers = await everywhere(self._context, "RetryRepairs", local_request, own)
+        answers = await call_on_all_nodes(self._context, "RetryRepairs", local_request, own)
         reply = pb.RetryRepairsReply(
             retried=sum(answer.retried for _, answer in answers if answer is not None),
             unreachable=_list_unreachable(answers),
@@ -92,24 +92,24 @@ class HealingServicer(Servicer, heal_pb2_grpc.HealingServicer):
         )
 
 
-async def cluster_healing(context: AdminContext) -> pb.HealStatusReply:
+async def fetch_heal_status(context: AdminContext) -> pb.HealStatusReply:
     """Fetches the repair status of all nodes concurrently and sums it."""
     request = pb.HealStatusRequest(local=True)
-    answers = await everywhere(context, "HealStatus", request, status_here(context))
-    total = whole_status(context, answers)
-    total.single_copy_buckets = single_copy_buckets(context.meta.view, context.topology)
+    answers = await call_on_all_nodes(context, "HealStatus", request, get_local_heal_status(context))
+    total = sum_heal_status(context, answers)
+    total.single_copy_buckets = count_single_copy_buckets(context.meta.view, context.topology)
     replies = [answer for _, answer in answers if answer is not None]
     if total.HasField("degraded") and all(reply.HasField("stored") for reply in replies):
         total.stored.CopyFrom(sum_protection([reply.stored for reply in replies]))
     return total
 
 
-def status_here(context: AdminContext) -> pb.HealStatusReply:
+def get_local_heal_status(context: AdminContext) -> pb.HealStatusReply:
     """Returns the cached repair status of the shards that this node leads."""
     healing, now = context.healing, context.clock.monotonic()
-    counting, healed = healing.walker.counting(), healing.worker.healed
+    counting, healed = healing.walker.sum_counts(), healing.worker.healed
     rate_bytes, rate_blocks = healed.rate(now)
-    walks, rows = healing.walker.walking()
+    walks, rows = healing.walker.get_scan_progress()
     led = [group for group in context.meta.shards() if context.meta.leads(group)]
     reply = pb.HealStatusReply(
         blocks=counting.blocks,
@@ -141,7 +141,7 @@ def status_here(context: AdminContext) -> pb.HealStatusReply:
         rate_blocks=rate_blocks,
         shards=led,
     )
-    reply.uncounted_shards.extend(healing.walker.uncounted())
+    reply.uncounted_shards.extend(healing.walker.list_uncounted_shards())
     for urgency, amount in sorted(counting.todo.items()):
         reply.classes.add(name=urgency.name.lower(), blocks=amount.blocks, bytes=amount.bytes)
     local = {view.device for view in context.topology.devices().values() if view.node == context.node}
@@ -161,7 +161,7 @@ def status_here(context: AdminContext) -> pb.HealStatusReply:
     return reply
 
 
-def whole_status(
+def sum_heal_status(
     context: AdminContext, answers: Iterable[tuple[NodeRow, pb.HealStatusReply | None]]
 ) -> pb.HealStatusReply:
     """Sums the repair status of the nodes that responded."""
@@ -262,12 +262,12 @@ def _add_alarms(context: AdminContext, total: pb.HealStatusReply) -> None:
     total.alarms.extend(f"node {node.name or node.id} is not responding" for node in total.nodes if node.state != "up")
     if total.unknown_shards:
         total.alarms.append(
-            f"repair status of {shards_named(total.unknown_shards)} is unknown: no leader is responding"
+            f"repair status of {format_shard_list(total.unknown_shards)} is unknown: no leader is responding"
         )
         total.alarms.append(RECOVER)
 
 
-async def repairs_here(context: AdminContext, wanted: RepairFilter) -> pb.ListRepairsReply:
+async def list_local_repairs(context: AdminContext, wanted: RepairFilter) -> pb.ListRepairsReply:
     repairs = context.healing.ledger
     entries, now_ms = repairs.take(), context.clock.unix_ms()
 
@@ -279,7 +279,7 @@ async def repairs_here(context: AdminContext, wanted: RepairFilter) -> pb.ListRe
     return pb.ListRepairsReply(repairs=[_repair(context, entry) for entry in matches])
 
 
-async def everywhere(
+async def call_on_all_nodes(
     context: AdminContext, method: str, request: object, own: Reply
 ) -> list[tuple[NodeRow, Reply | None]]:
     """Calls a Healing method on all nodes. Returns each node's reply, or None if it did not respond in time."""
@@ -288,7 +288,7 @@ async def everywhere(
     return [(row, replies.get(row.node)) for row in rows]
 
 
-async def call_quickly(method: Any, request: Any) -> Any:
+async def call_with_peer_timeout(method: Any, request: Any) -> Any:
     return await call(method, request, seconds=PEER_SECONDS, mutation=False)
 
 
@@ -308,12 +308,12 @@ def wanted_repairs(request: pb.ListRepairsRequest) -> RepairFilter:
             "heal.bad_cause", f"unknown cause {request.cause!r}: use one of {', '.join(sorted(causes))}"
         )
     if request.block.strip(hexdigits):
-        raise no_match(f"{request.block[:40]!r} is not a valid block id prefix", "use hex digits only")
+        raise make_filter_error(f"{request.block[:40]!r} is not a valid block id prefix", "use hex digits only")
     limit = min(request.limit or 100, LIMIT_MAX)
     return RepairFilter(
         state=request.state,
         cause=request.cause,
-        bucket=bucket_filter(request.bucket),
+        bucket=parse_bucket_filter(request.bucket),
         block=request.block.lower(),
         before_ms=request.before_ms,
         limit=limit,

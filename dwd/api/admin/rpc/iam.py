@@ -23,12 +23,12 @@ from dwd.objects.access.document import read_policy
 from dwd.objects.access.facts import list_absent_keys
 from dwd.objects.access.principals import ROLE, user_arn
 from dwd.objects.iam import oidc
-from dwd.objects.iam.issuer import SECONDS_DEFAULT, SECONDS_LIMIT, SECONDS_MIN, sealing_key
+from dwd.objects.iam.issuer import SECONDS_DEFAULT, SECONDS_LIMIT, SECONDS_MIN, ensure_sealing_key
 from dwd.objects.iam.key_use import last_uses
 from dwd.objects.iam.policies import BUILT_IN, document_of
 from dwd.pb.admin.v1 import admin_pb2, iam_pb2_grpc
 from dwd.pb.admin.v1 import iam_pb2 as pb
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 M = TypeVar("M")
 CLAIMS_MAX = 50
@@ -38,14 +38,16 @@ PROVIDER_CHARACTERS_MAX = 128 * KIB
 
 class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
     async def PutIamPolicy(self, request: pb.PutIamPolicyRequest, context: Context) -> pb.IamPolicy:
-        document = await iam.checked_policy(request.document, self._context)
+        document = await iam.validate_policy(request.document, self._context)
         await iam.put(self._context, Entity.POLICY, request.name, {DOCUMENT: document})
         reply = self._describe_policy(request.name)
-        reply.absent_keys.extend(list_absent_keys((await in_turns(read_policy(document.encode(), None))).keys))
+        reply.absent_keys.extend(list_absent_keys((await run_in_steps(read_policy(document.encode(), None))).keys))
         return reply
 
     async def GetIamPolicy(self, request: pb.IamName, context: Context) -> pb.IamPolicy:
-        await (self._refresh() if request.name in BUILT_IN else iam.current(self._context, Entity.POLICY, request.name))
+        await (
+            self._refresh() if request.name in BUILT_IN else iam.read_entity(self._context, Entity.POLICY, request.name)
+        )
         policy = self._describe_policy(request.name)
         policy.document = document_of(self._context.meta.view, request.name)
         return policy
@@ -66,7 +68,9 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         return await self._attach(request, present=False)
 
     async def CreateIamGroup(self, request: pb.IamGroup, context: Context) -> pb.IamGroup:
-        group = iam.creation(self._context, Entity.GROUP, request.name, iam.references(Entity.POLICY, request.policies))
+        group = iam.build_create_edit(
+            self._context, Entity.GROUP, request.name, iam.build_references(Entity.POLICY, request.policies)
+        )
         members = await self._links(Entity.USER, Entity.GROUP.reference(request.name), request.users)
         await iam.change(self._context, group, *members)
         return self._group(request.name)
@@ -89,26 +93,29 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             message = "a provider and conditions on its claims are required together"
             raise InvalidArgument("iam.bad_role", message, hint="to accept all tokens, use the condition sub=*")
         attributes = {
-            **iam.references(Entity.POLICY, request.policies),
-            **iam.references(Entity.PROVIDER, filter(None, [request.provider])),
+            **iam.build_references(Entity.POLICY, request.policies),
+            **iam.build_references(Entity.PROVIDER, filter(None, [request.provider])),
             **encode_role_limits(request.claims, request.seconds_max or SECONDS_DEFAULT),
             entities.GENERATION: secrets.token_hex(8),
         }
-        role = iam.creation(self._context, Entity.ROLE, request.name, attributes)
+        role = iam.build_create_edit(self._context, Entity.ROLE, request.name, attributes)
         trusted = await self._links(Entity.USER, Entity.ROLE.reference(request.name), request.users)
         await iam.change(self._context, role, *trusted)
-        _ = await sealing_key(self._context.meta, self._context.keyring(), self._context.deadline())
+        _ = await ensure_sealing_key(self._context.meta, self._context.keyring(), self._context.deadline())
         return self._describe_role(request.name)
 
     async def GetIamRole(self, request: pb.IamName, context: Context) -> pb.IamRole:
-        await iam.current(self._context, Entity.ROLE, request.name)
+        await iam.read_entity(self._context, Entity.ROLE, request.name)
         return self._describe_role(request.name)
 
     async def ListIamRoles(self, request: pb.ListIamRequest, context: Context) -> pb.ListIamRolesReply:
         return pb.ListIamRolesReply(roles=await self._describe_all(Entity.ROLE, self._describe_role))
 
     async def SetIamRole(self, request: pb.SetIamRoleRequest, context: Context) -> pb.IamRole:
-        if not Entity.PROVIDER.among(await iam.current(self._context, Entity.ROLE, request.name)) and request.claims:
+        if (
+            not Entity.PROVIDER.list_referenced(await iam.read_entity(self._context, Entity.ROLE, request.name))
+            and request.claims
+        ):
             message = f"role {request.name} has no provider, so it takes no conditions on claims"
             raise InvalidArgument("iam.bad_role", message, hint="create a role with a provider")
         changes = encode_role_limits(request.claims, request.seconds_max)
@@ -124,7 +131,9 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
     async def DeleteIamRole(self, request: pb.IamName, context: Context) -> pb.DeleteIamReply:
         await self._refresh()
         reference = Entity.ROLE.reference(request.name)
-        trusted = iam.links(Entity.USER, self._list_holders(Entity.USER, reference), reference, present=False)
+        trusted = iam.build_link_edits(
+            Entity.USER, self._list_holders(Entity.USER, reference), reference, present=False
+        )
         return await self._delete(Entity.ROLE, request.name, *trusted)
 
     async def PutOidcProvider(self, request: pb.OidcProvider, context: Context) -> pb.OidcProvider:
@@ -157,7 +166,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
                 client_secret=request.client_secret,
             )
         else:
-            _ = await iam.current(self._context, Entity.PROVIDER, name)
+            _ = await iam.read_entity(self._context, Entity.PROVIDER, name)
             await sign_on.disable(name, by=by)
             await self._refresh()
         return self._describe_provider(name)
@@ -195,7 +204,10 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             if reference not in self._context.meta.view.iam(kind, name):
                 message = f"{kind.label} {name[:128]!r} does not have {reference[:140].replace(':', ' ', 1)}"
                 raise NotFound("iam.not_linked", message, hint=f"see `dwctl {kind.label} list`")
-        return [*iam.links(kind, added, reference, present=True), *iam.links(kind, removed, reference, present=False)]
+        return [
+            *iam.build_link_edits(kind, added, reference, present=True),
+            *iam.build_link_edits(kind, removed, reference, present=False),
+        ]
 
     async def _delete(self, kind: Entity, name: str, *before: entities.IamEdit) -> pb.DeleteIamReply:
         await iam.change(self._context, *before, edit_of(kind, name, {}, Verb.DELETE))
@@ -221,7 +233,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         return pb.IamPolicy(name=name, built_in=name in BUILT_IN, users=holders[0], groups=holders[1], roles=holders[2])
 
     def _group(self, name: str) -> pb.IamGroup:
-        policies = Entity.POLICY.among(self._context.meta.view.iam(Entity.GROUP, name))
+        policies = Entity.POLICY.list_referenced(self._context.meta.view.iam(Entity.GROUP, name))
         return pb.IamGroup(
             name=name, users=self._list_holders(Entity.USER, Entity.GROUP.reference(name)), policies=policies
         )
@@ -233,9 +245,9 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             name=name,
             arn=user_arn(ROLE + name),
             enabled=entities.DISABLED not in role,
-            policies=Entity.POLICY.among(role),
+            policies=Entity.POLICY.list_referenced(role),
             users=self._list_holders(Entity.USER, Entity.ROLE.reference(name)),
-            provider="".join(Entity.PROVIDER.among(role)[-1:]),
+            provider="".join(Entity.PROVIDER.list_referenced(role)[-1:]),
             claims=[f"{claim}={pattern}" for claim, patterns in claims.items() for pattern in patterns],
             seconds_max=int(role.get(entities.SECONDS_MAX, 0)),
         )
@@ -280,6 +292,6 @@ async def require_usable_provider(provider: oidc.Provider) -> None:
         )
     require_certificates(provider.authority, "oidc.bad_authority")
     try:
-        _ = await oidc.published_keys(provider)
+        _ = await oidc.fetch_signing_keys(provider)
     except Unavailable as error:  # a client would repeat the call
         raise InvalidArgument("oidc.unusable", error.message, hint="check the issuer, or pass its CA or keys") from None

@@ -11,7 +11,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from dwd.api.admin.rpc.handlers import Servicers, implementation
+from dwd.api.admin.rpc.handlers import Servicers, resolve_method
 from dwd.api.admin.rpc.middleware import calls
 from dwd.api.admin.rpc.middleware.interceptor import identify
 from dwd.api.plugins.access import PREFIX
@@ -22,7 +22,7 @@ from dwd.meta.core.control.rows import Role
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Request
 from dwd.net.pki.peers import Peer
-from dwd.net.rpc.guard import calling
+from dwd.net.rpc.guard import bind_caller
 
 
 class AdminCall:
@@ -30,7 +30,7 @@ class AdminCall:
 
     def __init__(self, origin: Request, peer: Peer, role: Role, method: str, message: Callable[[], Message]) -> None:
         self.peer, self.role, self.message = peer, role, message
-        self.request = calls.call_of(origin, method)
+        self.request = calls.build_request(origin, method)
         identify(self.request, peer, role)
 
 
@@ -50,7 +50,7 @@ class AdminInvoker:
             require_method(role, method)
         except PermissionDenied:
             with suppress(DwError):
-                calls.describe(request, message())
+                calls.populate_request(request, message())
             raise
         if self.ensure_fresh is not None and not METHODS[method].without_control:
             await self.ensure_fresh()
@@ -58,22 +58,24 @@ class AdminInvoker:
     async def unary(self, call: AdminCall, *, dry_run: bool = False) -> Any:
         """Returns the reply. A dry run is checked and recorded, but does not reach the servicer."""
         behaviour = await self._authorize_and_bind(call, dry_run=dry_run)
-        with calling(call.peer):
-            return await calls.unary(self.middleware, call.request, call.message(), behaviour)
+        with bind_caller(call.peer):
+            return await calls.run_unary(self.middleware, call.request, call.message(), behaviour)
 
     async def poll(self, call: AdminCall) -> Any:
         """Reads the cluster's state without the middleware's checks. Only a refusal is recorded."""
         behaviour, message = await self._authorize_and_bind(call), call.message()
-        calls.describe(call.request, message)
-        with calling(call.peer), self.middleware.refusing(call.request):
+        calls.populate_request(call.request, message)
+        with bind_caller(call.peer), self.middleware.record_denials(call.request):
             return await behaviour(message)
 
     async def stream(self, call: AdminCall) -> AsyncGenerator[Any, None]:
         """Yields the replies of a method that streams them."""
         behaviour = await self._authorize_and_bind(call)
-        async with aclosing(calls.streaming(self.middleware, call.request, call.message(), behaviour)) as replies:
+        async with aclosing(
+            calls.run_server_stream(self.middleware, call.request, call.message(), behaviour)
+        ) as replies:
             while True:
-                with calling(call.peer):
+                with bind_caller(call.peer):
                     reply = await anext(replies, None)
                 if reply is None:
                     return
@@ -82,13 +84,13 @@ class AdminInvoker:
     async def upload(self, call: AdminCall, messages: AsyncIterator[Message]) -> Any:
         """Calls a method that takes a stream. `messages` includes the first."""
         behaviour = await self._authorize_and_bind(call)
-        with calling(call.peer):
-            return await calls.uploading(self.middleware, call.request, messages, behaviour)
+        with bind_caller(call.peer):
+            return await calls.run_client_stream(self.middleware, call.request, messages, behaviour)
 
     async def _authorize_and_bind(self, call: AdminCall, *, dry_run: bool = False) -> Callable[[Any], Any]:
-        with self.middleware.refusing(call.request):
+        with self.middleware.record_denials(call.request):
             await self.authorize(call.request, call.role, call.message)
-        method = _skip if dry_run else await implementation(self.servicers, call.request.action)
+        method = _skip if dry_run else await resolve_method(self.servicers, call.request.action)
         return lambda message: method(message, None)
 
 

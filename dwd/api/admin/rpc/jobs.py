@@ -7,7 +7,7 @@ from contextlib import aclosing
 from functools import partial
 
 from dwd.api.admin.context import TRANSFER_SECONDS, AdminContext
-from dwd.api.admin.filters import unknown
+from dwd.api.admin.filters import make_unknown_word_error
 from dwd.api.admin.job_access import require_change, require_job, require_start
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.rpc.events import event_message
@@ -78,7 +78,7 @@ class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):
             deadline=self._context.deadline(),
         )
         if request.kind and not page.jobs and request.kind not in (kinds := self._context.jobs.kinds):
-            raise unknown("job kind", request.kind, kinds, f"use one of {', '.join(kinds)}")
+            raise make_unknown_word_error("job kind", request.kind, kinds, f"use one of {', '.join(kinds)}")
         return pb.ListJobsReply(jobs=[job_info(self._context, row) for row in page.jobs], more=page.more)
 
     async def GetJob(self, request: pb.GetJobRequest, context: Context) -> pb.JobInfo:
@@ -126,7 +126,7 @@ def job_info(context: AdminContext, row: JobRow) -> pb.JobInfo:
         state=row.state.name.lower(),
         step=row.step,
         steps=row.plan.steps,
-        step_name="" if row.over else row.step_name,
+        step_name="" if row.is_finished else row.step_name,
         done=row.done,
         total=row.total,
         unit=row.plan.unit,
@@ -145,6 +145,6 @@ def job_info(context: AdminContext, row: JobRow) -> pb.JobInfo:
         estimates=row.plan.estimates,
         warnings=row.plan.warnings,
         plan_hash=row.plan_hash,
-        over=row.over,
+        over=row.is_finished,
         now_unix_ms=context.clock.unix_ms(),
     )

@@ -57,7 +57,7 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
     async def SetNamedKey(self, request: pb.SetNamedKeyRequest, context: Context) -> pb.NamedKey:
         reply = await self._replicate(await keys.set_named_key(self._context, request.name, enabled=request.enabled))
         if not request.enabled:
-            lock_warning = await keys.warn_of_kept_data(self._context, request.name)
+            lock_warning = await keys.warn_of_locked_objects(self._context, request.name)
             others = [await warn(self._context) for warn in await KEY_WARNINGS.in_use(self._context)]
             reply.warning = "\n".join([lock_warning, *others]).lstrip()
         return reply

@@ -68,7 +68,7 @@ def _parse_what_if(context: AdminContext, request: pb.PlanLayoutRequest) -> What
 
 
 async def _describe_layout(context: AdminContext, profile_name: str) -> pb.LayoutView:
-    topology, layout = context.meta.view.topology(), layouts.newest(context)
+    topology, layout = context.meta.view.topology(), layouts.get_current_layout(context)
     view = pb.LayoutView(automatic=AUTOMATIC_LAYOUT.of(topology))
     if topology.staged_layout is not None:
         staged = topology.staged_layout
@@ -76,7 +76,7 @@ async def _describe_layout(context: AdminContext, profile_name: str) -> pb.Layou
         view.staged.hash = layouts.digest_of(staged.layout).hex()
     if layout is None:
         return view
-    profile = layouts.shown_profile(context, profile_name, layout)
+    profile = layouts.choose_display_profile(context, profile_name, layout)
     view.epoch, view.partitions, view.width = layout.epoch, layout.partitions, layout.width
     view.profile, view.fragments = profile.scheme, profile.fragments
     view.bytes = len(topology.layouts[-1].layout)
@@ -102,7 +102,7 @@ def _add_devices(view: pb.LayoutView, context: AdminContext, layout: Layout) -> 
     slots, weight = sum(slots_by_device.values()), sum(device.weight for device in layout.devices)
     known = context.topology.devices()
     shown = (device for device in known.values() if device.health is not DeviceHealth.LOST)
-    all_devices = {**{device.device: device.placement() for device in shown}, **placed}
+    all_devices = {**{device.device: device.to_layout_device() for device in shown}, **placed}
     for entry in sorted(all_devices.values(), key=lambda d: (d.zone, d.rack, names.get(d.node, ""), d.device)):
         slot_count = slots_by_device.get(entry.device, 0)
         share, target_share = (
@@ -127,7 +127,7 @@ def _add_devices(view: pb.LayoutView, context: AdminContext, layout: Layout) -> 
 def _classify_device(device: DeviceView | None, *, placed: bool) -> str:
     if device is None or device.health is DeviceHealth.LOST:
         return "lost"
-    if device.placed:
+    if device.is_placeable:
         return device.health.value if placed else "waiting"
     if device.weight <= 0:
         return "empty"

@@ -17,7 +17,7 @@ Answer = TypeVar("Answer")
 Stub = consensus_pb2_grpc.ConsensusStub
 
 
-def from_node(context: object) -> bool:
+def is_forwarded_call(context: object) -> bool:
     """Returns whether another node forwarded this call. Such a call is never forwarded again."""
     return peer_of(context).kind is PeerKind.NODE  # type: ignore[arg-type]
 
@@ -26,7 +26,7 @@ def stub_of(context: AdminContext, node: NodeId) -> consensus_pb2_grpc.Consensus
     return Stub(context.channels.to(node))
 
 
-async def at_leader(
+async def run_on_leader(
     context: AdminContext,
     group: GroupId,
     *,

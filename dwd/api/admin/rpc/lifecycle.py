@@ -13,12 +13,12 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.control.commands import NO_QUOTA, REPLACES_VERSION, Holder, Quota, SetQuota
 from dwd.meta.core.control.queries import GetBucket, GetUser
 from dwd.meta.core.control.rows import BucketRow, UserRow
-from dwd.meta.usage import buckets_of, by_shard, conflict_bytes_in, usage
-from dwd.net.middleware.current import changed
+from dwd.meta.usage import buckets_of, conflict_bytes_in, group_buckets_by_shard, usage
+from dwd.net.middleware.current import record_audit_change
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.lifecycle.core.days import DAY
 from dwd.objects.lifecycle.core.rule_text import describe_rule
-from dwd.objects.lifecycle.preview import PassStatus, PlannedAction, plan_of, preview
+from dwd.objects.lifecycle.preview import PassStatus, PlannedAction, preview, read_lifecycle_plan
 from dwd.pb.admin.v1 import lifecycle_pb2 as pb
 from dwd.pb.admin.v1 import lifecycle_pb2_grpc
 
@@ -40,7 +40,7 @@ class QuotaView:
 class LifecycleServicer(Servicer, lifecycle_pb2_grpc.LifecycleServicer):
     async def ShowLifecycle(self, request: pb.ShowLifecycleRequest, context: Context) -> pb.ShowLifecycleReply:
         meta, deadline = self._context.meta, self._context.deadline()
-        plan = await plan_of(meta, request.bucket, deadline=deadline)
+        plan = await read_lifecycle_plan(meta, request.bucket, deadline=deadline)
         reply = pb.ShowLifecycleReply(
             bucket=plan.bucket.name,
             rules=[
@@ -106,7 +106,7 @@ async def quota_of(context: AdminContext, holder: Holder, name: str, *, all_regi
     sizes = objects = 0
     async for used in usage(meta, buckets, deadline=deadline):
         sizes, objects = sizes + used.bytes, objects + used.objects
-    for group, names in by_shard(meta, buckets).items():
+    for group, names in group_buckets_by_shard(meta, buckets).items():
         conflicts = await conflict_bytes_in(meta, group, deadline=deadline)
         sizes += sum(conflicts.get(bucket, 0) for bucket in names)
     if all_regions:
@@ -116,12 +116,12 @@ async def quota_of(context: AdminContext, holder: Holder, name: str, *, all_regi
             [] if fetch_remote_usage is None else list((await fetch_remote_usage(buckets, deadline)).values())
         )
         return QuotaView(
-            quota=meta.view.federal_quota(holder, name),
+            quota=meta.view.federation_quota(holder, name),
             bytes=sizes + sum(entry.bytes for entry in remote_usage if entry),
             objects=objects + sum(entry.objects for entry in remote_usage if entry),
             uncounted=remote_usage.count(None),
         )
-    has_global_quota = meta.view.federal_quota(holder, name) != NO_QUOTA
+    has_global_quota = meta.view.federation_quota(holder, name) != NO_QUOTA
     return QuotaView(
         quota=meta.view.quota(holder, name), bytes=sizes, objects=objects, also_over_all_regions=has_global_quota
     )
@@ -136,7 +136,7 @@ async def set_quota(
     meta, deadline = context.meta, context.deadline()
     while True:  # until the deadline; the record must name the quota that this change has really replaced
         await meta.refresh_view(deadline=deadline)
-        before = meta.view.federal_quota(holder, name) if all_regions else meta.view.quota(holder, name)
+        before = meta.view.federation_quota(holder, name) if all_regions else meta.view.quota(holder, name)
         replaces = before if meta.version(CONTROL_GROUP) >= REPLACES_VERSION else None
         command = SetQuota(holder=holder, name=name, quota=quota, all_regions=all_regions, replaces=replaces)
         try:
@@ -145,7 +145,7 @@ async def set_quota(
         except Conflict as error:
             if error.code != "meta.quota_changed":
                 raise
-    changed("quota", before, quota)
+    record_audit_change("quota", before, quota)
     return await quota_of(context, holder, name, all_regions=all_regions)
 
 

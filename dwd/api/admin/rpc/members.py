@@ -9,7 +9,7 @@ from __future__ import annotations
 import structlog
 
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.rpc.leaders import at_leader
+from dwd.api.admin.rpc.leaders import run_on_leader
 from dwd.api.admin.rpc.raft_status import role_name
 from dwd.base.errors import InvalidArgument, Unavailable
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId, group_kind, hex_id
@@ -17,7 +17,7 @@ from dwd.meta.core import pins
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.lookup import node_named
 from dwd.meta.core.control.rows import Liveness
-from dwd.meta.core.membership import THREE_AND_TWO, Desired, desired, pin_of
+from dwd.meta.core.membership import THREE_AND_TWO, Desired, choose_members, pin_of
 from dwd.meta.core.pins import Pin, voters_setting
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import consensus_pb2 as pb
@@ -38,7 +38,7 @@ async def change_members(
     Raises SafetyRefused, Conflict, AlreadyExists, NotFound, InvalidArgument or Unavailable.
     """
     try:
-        return await at_leader(
+        return await run_on_leader(
             context,
             GroupId(request.group),
             forwarded=forwarded,
@@ -82,7 +82,7 @@ async def _change(context: AdminContext, request: pb.ChangeMembersRequest) -> pb
     )
     everywhere = group == CONTROL_GROUP
     shown = requested or _convert_to_pin(
-        group, desired(topology.nodes, status.configuration, everywhere=everywhere, witnesses=bool(voters))
+        group, choose_members(topology.nodes, status.configuration, everywhere=everywhere, witnesses=bool(voters))
     )
     for node, role in sorted(shown.roles.items(), key=lambda item: (item[1], item[0])):
         reply.wanted.add(node=hex_id(node), role=role_name(role))
@@ -113,9 +113,9 @@ def _plan_membership(
     if request.verb == _Verb.AUTO:
         return None, (TURNING,) if request.voters else ()
     node = node_named(context.meta.view.topology(), request.node).node
-    base = present or pins.as_it_is(status.group, status.configuration)
+    base = present or pins.pin_current_members(status.group, status.configuration)
     requested = _apply_verb(base, request, node)
-    return requested, pins.judge(
+    return requested, pins.check_membership_change(
         status.configuration, requested, reachable=_find_reachable(context, status), force=request.force
     )
 
@@ -123,7 +123,7 @@ def _plan_membership(
 def _apply_verb(base: Pin, request: pb.ChangeMembersRequest, node: NodeId) -> Pin:
     match request.verb:
         case _Verb.ADD:
-            role = pins.role_named(request.role) if request.role else MemberRole.LEARNER
+            role = pins.parse_member_role(request.role) if request.role else MemberRole.LEARNER
             return pins.add(base, node, role, name=request.node)
         case _Verb.PROMOTE:
             return pins.promote(base, node, name=request.node)

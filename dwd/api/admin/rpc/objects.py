@@ -77,19 +77,19 @@ async def get(context: AdminContext, request: pb.GetObjectRequest) -> AsyncItera
     """Streams an object's metadata and then its data. Raises NotFound."""
     bucket, key = request.bucket, request.key
     reader = await context.objects.open(OPERATOR, bucket, key, version=request.version, deadline=context.deadline())
-    async for reply in streamed(reader):
+    async for reply in stream_object(reader):
         yield reply
 
 
-async def streamed(reader: ObjectReader) -> AsyncIterator[pb.GetObjectReply]:
+async def stream_object(reader: ObjectReader) -> AsyncIterator[pb.GetObjectReply]:
     """Yields the head, then the bytes in chunks of at most CHUNK_BYTES."""
     yield pb.GetObjectReply(head=object_message(reader.info))
-    async with aclosing(in_chunks(reader.chunks())) as chunks:
+    async with aclosing(split_into_chunks(reader.chunks())) as chunks:
         async for chunk in chunks:
             yield pb.GetObjectReply(chunk=chunk)
 
 
-async def in_chunks(pieces: AsyncGenerator[Buffer, None]) -> AsyncGenerator[bytes, None]:
+async def split_into_chunks(pieces: AsyncGenerator[Buffer, None]) -> AsyncGenerator[bytes, None]:
     """Yields the same bytes in chunks of at most CHUNK_BYTES, and closes `pieces`."""
     async with aclosing(pieces):
         async for piece in pieces:
@@ -115,7 +115,9 @@ async def list_objects(context: AdminContext, request: pb.ListObjectsRequest) ->
     )
 
 
-async def neighbours(meta: MetaClient, request: pb.ListNeighboursRequest, *, deadline: float) -> pb.ListNeighboursReply:
+async def list_packed_objects(
+    meta: MetaClient, request: pb.ListNeighboursRequest, *, deadline: float
+) -> pb.ListNeighboursReply:
     """Lists the small objects packed into the named block, or into an object's block.
 
     Raises NotFound or InvalidArgument.

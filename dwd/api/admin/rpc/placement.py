@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from dwd.api.admin.context import OPERATOR, AdminContext
 from dwd.api.admin.rpc.base import Context, Servicer
-from dwd.base.blocks import StoredBlock, lies_in_depot
+from dwd.base.blocks import StoredBlock, is_remote_tier_profile
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import hex_id
 from dwd.base.versions import CURRENT
@@ -63,10 +63,10 @@ def _describe_block(context: AdminContext, placed: PlacedBlock) -> pb.BlockPlace
         shared=placed.member is not None,
         state="elsewhere",
     )
-    if not lies_in_depot(row.profile):
+    if not is_remote_tier_profile(row.profile):
         placement.fragments.extend(_describe_fragments(context, row))
         placement.needed = parse_scheme(row.profile).data
-        if assessment := context.healing.walker.verdict(row):
+        if assessment := context.healing.walker.assess(row):
             placement.state, placement.survives = _classify_block(assessment), assessment.survives
     return placement
 

@@ -8,7 +8,7 @@ from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.base.limits import SMALL_BLOCK_BYTES
 from dwd.base.policy import AUTO, tier_name
 from dwd.base.settings.declaration import TIER
-from dwd.blocks.placement.core.choice import fallbacks, shortfall, stand_ins
+from dwd.blocks.placement.core.choice import describe_shortfall, fallbacks, list_equivalent_profiles
 from dwd.blocks.placement.core.domains import Domains
 from dwd.blocks.placement.core.profiles import Profile, parse_profile, scheme_for
 from dwd.net.rpc.guard import peer_of
@@ -30,7 +30,7 @@ class ProfilesServicer(Servicer, profiles_pb2_grpc.ProfilesServicer):
         policy = profiles.parse_policy(
             profile=AUTO, tier=request.tier, criticality=request.criticality, allow_fallback=False
         )
-        domains = profiles.imagine(devices=request.devices, nodes=request.nodes, zones=request.zones)
+        domains = profiles.build_hypothetical_domains(devices=request.devices, nodes=request.nodes, zones=request.zones)
         what = request.what
         explanation = await profiles.explain(self._context, what, policy, domains, is_bucket=request.is_bucket)
         profile = explanation.choice.profile
@@ -51,7 +51,7 @@ class ProfilesServicer(Servicer, profiles_pb2_grpc.ProfilesServicer):
             small_bytes=SMALL_BLOCK_BYTES,
             meanwhile=explanation.choice.meanwhile.scheme if explanation.choice.meanwhile is not None else "",
             fallbacks=[alternative.scheme for alternative in fallbacks(profile)],
-            stand_ins=[alternative.scheme for alternative in stand_ins(profile)],
+            stand_ins=[alternative.scheme for alternative in list_equivalent_profiles(profile)],
         )
 
     async def SetTier(self, request: pb.SetTierRequest, context: Context) -> pb.SetTierReply:
@@ -70,5 +70,5 @@ def _describe_profile(profile: Profile, domains: Domains) -> pb.ProfileView:
         overhead=profile.overhead,
         survives=profile.losses_survived,
         devices_min=profile.devices_min,
-        missing=shortfall(profile, domains),
+        missing=describe_shortfall(profile, domains),
     )

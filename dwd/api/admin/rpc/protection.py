@@ -12,7 +12,7 @@ from dwd.base.policy import Policy
 from dwd.blocks.placement.core.capacity import compute_usable_bytes
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.goals import GOAL
-from dwd.blocks.placement.policies import choice_on
+from dwd.blocks.placement.policies import choose_for_layout
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT, DEFAULT_PROFILE
 from dwd.blocks.placement.topology import layout_devices
 from dwd.pb.admin.v1 import admin_pb2 as pb
@@ -75,7 +75,7 @@ def add_capacity(context: AdminContext, reply: pb.ClusterStatusReply) -> None:
     layout, settings = _find_layout(context), context.meta.view.topology()
     if layout is None:
         return
-    choice = choice_on(Policy(profile=DEFAULT_PROFILE.of(settings), goal=GOAL.of(settings)), layout, settings)
+    choice = choose_for_layout(Policy(profile=DEFAULT_PROFILE.of(settings), goal=GOAL.of(settings)), layout, settings)
     profile = choice.meanwhile or choice.profile
     reported = {info.id: info for info in reply.devices if info.total_bytes and info.state not in {"failed", "hung"}}
     infos = {placed.device: info for placed in layout.devices if (info := reported.get(hex_id(placed.device)))}

@@ -15,7 +15,7 @@ from dwd.base.ids import GroupId, LogIndex, NodeId, group_kind, hex_id
 from dwd.base.units import counted
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, NodeRow
-from dwd.meta.core.membership import outstanding, pin_of, wanted
+from dwd.meta.core.membership import compute_target_members, list_pending_changes, pin_of
 from dwd.pb.admin.v1 import consensus_pb2 as pb
 from dwd.pb.admin.v1 import consensus_pb2_grpc
 from dwd.raft.core.types import Member, MemberRole, Role
@@ -30,7 +30,7 @@ DOING_MAX = 4
 async def raft_status(context: AdminContext, groups: Collection[GroupId], *, local: bool) -> pb.RaftStatusReply:
     """Returns the status of the named groups, or of all. Raises NotFound for an unknown group."""
     if local:
-        return here(context, groups)
+        return get_local_raft_status(context, groups)
     rows = context.meta.view.topology().nodes
     replies = await _ask(context, groups, [row.node for row in rows])
     reply = pb.RaftStatusReply(answered_by=hex_id(context.node), recovery_epoch=context.recovery.epoch)
@@ -45,7 +45,9 @@ async def raft_status(context: AdminContext, groups: Collection[GroupId], *, loc
     return reply
 
 
-async def not_held(context: AdminContext, groups: frozenset[GroupId], nodes: Iterable[NodeId]) -> tuple[int, bool]:
+async def count_missing_groups(
+    context: AdminContext, groups: frozenset[GroupId], nodes: Iterable[NodeId]
+) -> tuple[int, bool]:
     """Counts the groups that these nodes do not report, without waking any group.
 
     Also returns whether an unresponsive node might hold one of them.
@@ -56,7 +58,7 @@ async def not_held(context: AdminContext, groups: frozenset[GroupId], nodes: Ite
     return len(missing), bool(missing) and len(answers) < len(targets)
 
 
-def here(context: AdminContext, groups: Collection[GroupId]) -> pb.RaftStatusReply:
+def get_local_raft_status(context: AdminContext, groups: Collection[GroupId]) -> pb.RaftStatusReply:
     """Returns the status of this node's replicas."""
     local_groups = [group for group in context.host.groups() if not groups or group in groups]
     reply = pb.RaftStatusReply(answered_by=hex_id(context.node), nodes=[_describe_local_node(context)])
@@ -74,7 +76,9 @@ def _add_pending_changes(replica: pb.RaftReplica, status: GroupStatus, topology:
     """Adds the membership mode and pending changes. A corrupt pin is reported in the reply instead of raised."""
     try:
         replica.membership = "pinned" if pin_of(topology, status.group) is not None else "auto"
-        pending = outstanding(wanted(topology, status.group, status.configuration), status.configuration)
+        pending = list_pending_changes(
+            compute_target_members(topology, status.group, status.configuration), status.configuration
+        )
     except DwError as error:
         replica.doing = str(error)
         return
@@ -107,7 +111,7 @@ async def _ask(
     context: AdminContext, groups: Collection[GroupId], nodes: Collection[NodeId]
 ) -> dict[NodeId, pb.RaftStatusReply]:
     request = pb.RaftStatusRequest(groups=groups, local=True)
-    own = here(context, groups) if context.node in nodes else pb.RaftStatusReply()
+    own = get_local_raft_status(context, groups) if context.node in nodes else pb.RaftStatusReply()
     return await ask_nodes(context, lambda to: consensus_pb2_grpc.ConsensusStub(to).RaftStatus, request, own, nodes)
 
 

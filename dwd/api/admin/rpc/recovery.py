@@ -15,7 +15,7 @@ from functools import partial
 import structlog
 
 from dwd.api.admin.context import OPERATION_SECONDS, PEER_SECONDS, AdminContext
-from dwd.api.admin.recoveries import audit_gap, record_command, records
+from dwd.api.admin.recoveries import build_audit_gap_event, build_record_command, records
 from dwd.api.admin.rpc.leaders import stub_of
 from dwd.base.errors import Conflict, DwError, InvalidArgument, SafetyRefused, Unavailable
 from dwd.base.frozen import frozen
@@ -36,7 +36,7 @@ from dwd.raft.quorum_loss.plan import (
     decode_report,
     encode_order,
     encode_report,
-    heard_of,
+    find_still_running,
     make_plan,
     next_epoch,
 )
@@ -106,12 +106,12 @@ async def apply_recovery(
         yield pb.RecoveryProgress(
             step=f"{counted(len(order.plan.nodes), 'node has', 'nodes have')} saved the recovery plan"
         )
-    for node in sorted(waiting, key=lambda n: (not order.on(n), n)):
+    for node in sorted(waiting, key=lambda n: (not order.get_installations(n), n)):
         await _commit(context, order, node)
-        resumed = [installation.group for installation in order.on(node)]
+        resumed = [installation.group for installation in order.get_installations(node)]
         what = f"resumes {counted(len(resumed), 'group')}" if resumed else "continues"
         yield pb.RecoveryProgress(step=f"{names.get(node, hex_id(node))} {what} in epoch {epoch_name(order.epoch)}")
-    if gap := audit_gap(order):
+    if gap := build_audit_gap_event(order):
         context.note_event(gap)  # it waits in the spool until the audit group has a leader
     yield pb.RecoveryProgress(step="waiting for the control group to record the recovery")
     await _record(context, order)
@@ -164,7 +164,7 @@ def _require_gone(
     """Raises SafetyRefused if a node that the recovery would fence is still running."""
     reports = [answer.report for answer in answers]
     silent = set(plan.gone) - {report.node for report in reports}
-    running = sorted({*heard_of(silent, reports), *(discovered & silent)})
+    running = sorted({*find_still_running(silent, reports), *(discovered & silent)})
     if running:
         names = _map_node_names(context)
         listed = ", ".join(names.get(node, hex_id(node)) for node in running)
@@ -331,7 +331,7 @@ async def _record(context: AdminContext, order: RecoveryOrder) -> None:
     deadline = context.clock.monotonic() + RECORD_SECONDS
     while True:
         try:
-            await context.meta.control(record_command(order), deadline=context.deadline(PEER_SECONDS))
+            await context.meta.control(build_record_command(order), deadline=context.deadline(PEER_SECONDS))
         except DwError as error:
             if not error.retryable or context.clock.monotonic() > deadline:
                 raise

@@ -18,7 +18,7 @@ from dwd.blocks.healing.walker import Survival
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.goals import policy_of
-from dwd.blocks.placement.policies import choice_on
+from dwd.blocks.placement.policies import choose_for_layout
 from dwd.meta.core.shard.queries import GetHoldings, Holding
 from dwd.pb.admin.v1 import heal_pb2 as pb
 
@@ -42,11 +42,11 @@ class BucketRedundancy:
         return self.survives.total()
 
     @property
-    def holding(self) -> int:
+    def protected_blocks(self) -> int:
         """The number of blocks that have at least the promised redundancy."""
         return sum(count for losses, count in self.survives.items() if losses >= self.promised)
 
-    def less(self) -> list[tuple[int, int]]:
+    def list_underprotected(self) -> list[tuple[int, int]]:
         """Returns (losses survived, blocks) for the blocks below the promised redundancy, worst first."""
         return sorted((losses, count) for losses, count in self.survives.items() if losses < self.promised)
 
@@ -62,7 +62,7 @@ async def bucket_redundancy(
     if row is None:
         raise NotFound("objects.no_such_bucket", f"bucket {bucket} not found", hint="see `dwctl bucket list`")
     topology = context.meta.view.topology()
-    choice = choice_on(policy_of(row, topology), context.topology.layout(), topology)
+    choice = choose_for_layout(policy_of(row, topology), context.topology.layout(), topology)
     result = BucketRedundancy(promised=choice.profile.losses_survived)
     reports: Mapping[GroupId, Survival] = {report.group: report for report in shards}
     for group in sorted(context.meta.holders(bucket)):
@@ -92,7 +92,7 @@ async def bucket_redundancy(
 def local_redundancy(context: AdminContext, bucket: str) -> pb.BucketHoldingReply:
     """Reports the bucket's redundancy in the shards that this node leads."""
     reply = pb.BucketHoldingReply(bucket=bucket)
-    for report in context.healing.walker.survival(bucket):
+    for report in context.healing.walker.get_failure_tolerance(bucket):
         reply.shards.add(
             group=report.group,
             rows_tell=report.rows_tell,
@@ -123,8 +123,10 @@ def encode_redundancy(bucket: str, found: BucketRedundancy) -> pb.BucketHoldingR
         known=known,
         unknown=found.unknown,
         blocks=found.blocks if known else 0,
-        holding=found.holding if known else 0,
-        less=[pb.Surviving(survives=losses, blocks=count) for losses, count in found.less()] if known else [],
+        holding=found.protected_blocks if known else 0,
+        less=[pb.Surviving(survives=losses, blocks=count) for losses, count in found.list_underprotected()]
+        if known
+        else [],
         age_seconds=found.age_seconds,
         stored_known=found.stored is not None,
         stored=[pb.StoredUnder(profile=h.profile, missing=h.missing, lent=h.lent, blocks=n) for h, n in stored],

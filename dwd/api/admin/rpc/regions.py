@@ -22,8 +22,10 @@ from dwd.runtime.concurrency import map_concurrent
 class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
     async def InitRegion(self, request: pb.InitRegionRequest, context: Context) -> pb.RegionInfo:
         deadline = self._context.deadline()
-        endpoints = await regions.own_endpoints(self._context, tuple(request.endpoints), untried=request.untried)
-        federation = await self._context.regions.enrolment.found(
+        endpoints = await regions.resolve_own_endpoints(
+            self._context, tuple(request.endpoints), untried=request.untried
+        )
+        federation = await self._context.regions.enrolment.create_federation(
             request.name, endpoints, request.priority, deadline=deadline
         )
         return self._describe_region(federation.own)
@@ -36,7 +38,9 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
 
     async def JoinRegion(self, request: pb.JoinRegionRequest, context: Context) -> pb.RegionInfo:
         deadline = self._context.deadline()
-        endpoints = await regions.own_endpoints(self._context, tuple(request.endpoints), untried=request.untried)
+        endpoints = await regions.resolve_own_endpoints(
+            self._context, tuple(request.endpoints), untried=request.untried
+        )
         info = self._describe_region(
             (await self._context.regions.enrolment.join(request.token, endpoints, deadline=deadline)).own
         )
@@ -64,7 +68,7 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
         before = self._context.meta.view.federation()
         if before is None:
             return pb.ListRegionsReply()
-        answers = await self._context.regions.gossip.greet_all(before)
+        answers = await self._context.regions.gossip.gossip_with_all(before)
         config = (self._context.meta.view.federation() or before).charter
         infos = [
             self._describe_region(region, answers.get(region.name) if region in config.members() else None)
@@ -92,7 +96,7 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
                 pb.UnsettledBucket(
                     bucket=bucket.name,
                     made_in=names.get(region_of(bucket.identity), ""),
-                    reason=regions.why_unsettled(self._context, bucket),
+                    reason=regions.explain_pending_bucket(self._context, bucket),
                 )
                 for bucket in (await self._context.meta.read(SumAccounts(), deadline=deadline)).unsettled
             ],
@@ -112,12 +116,12 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
                 f"bucket name {request.bucket[:64]!r} does not conflict with a bucket in another region",
                 hint="run `dwctl region accounts` to list conflicting names",
             )
-        commands = [clashes.asked_merge(meta.view, federation, account) for account in conflicting]
+        commands = [clashes.plan_requested_merge(meta.view, federation, account) for account in conflicting]
         merged = [
             pb.MergedBucket(
-                made_in=federation.charter.numbered(region_of(account.identity)).name,
+                made_in=federation.charter.region_by_number(region_of(account.identity)).name,
                 owner=clashes.owner_of(account),
-                differences=clashes.differences(meta.view, account),
+                differences=clashes.list_differing_settings(meta.view, account),
             )
             for account in conflicting
         ]
@@ -147,7 +151,9 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
             labels=region.labels,
             authorities=authority_names(region.authorities.encode()),
             seeding=region.seeding,
-            clients_go_to=federation.charter.numbered(region.successor).name if federation and region.successor else "",
+            clients_go_to=federation.charter.region_by_number(region.successor).name
+            if federation and region.successor
+            else "",
             own=region.cluster == self._context.cluster,
             round_trip_seconds=None if isinstance(answer, DwError) else answer,
             trouble=answer.message if isinstance(answer, DwError) else "",

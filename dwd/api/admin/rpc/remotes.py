@@ -8,7 +8,7 @@ from dwd.base.ids import job_name, stamp_ms
 from dwd.meta.core.control.rows import RemoteRow
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.s3client.core.features import Features
-from dwd.objects.transfer.mirrors import Mirror, mirrors
+from dwd.objects.transfer.mirrors import Mirror, list_mirrors
 from dwd.objects.transfer.remote_features import features_of
 from dwd.pb.admin.v1 import remotes_pb2 as pb
 from dwd.pb.admin.v1 import remotes_pb2_grpc
@@ -47,7 +47,9 @@ class RemotesServicer(Servicer, remotes_pb2_grpc.RemotesServicer):
 
     async def ListMirrors(self, request: pb.ListMirrorsRequest, context: Context) -> pb.ListMirrorsReply:
         now = self._context.clock.unix_ms()
-        return pb.ListMirrorsReply(mirrors=[mirror_info(mirror, now) for mirror in mirrors(self._context.meta.view)])
+        return pb.ListMirrorsReply(
+            mirrors=[mirror_info(mirror, now) for mirror in list_mirrors(self._context.meta.view)]
+        )
 
     async def RemoveRemote(self, request: pb.RemoveRemoteRequest, context: Context) -> pb.RemoveRemoteReply:
         await remotes.remove_remote(self._context, request.name, by=str(peer_of(context)))

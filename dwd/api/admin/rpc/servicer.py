@@ -33,7 +33,7 @@ from dwd.objects.iam.key_use import last_uses
 from dwd.objects.values import BucketInfo, Caller
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import admin_pb2_grpc
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 USERS_A_TURN = 50
 
@@ -151,7 +151,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         return objects.object_message(info)
 
     async def ListNeighbours(self, request: pb.ListNeighboursRequest, context: Context) -> pb.ListNeighboursReply:
-        return await objects.neighbours(self._context.meta, request, deadline=self._context.deadline())
+        return await objects.list_packed_objects(self._context.meta, request, deadline=self._context.deadline())
 
     async def DeleteObject(self, request: pb.DeleteObjectRequest, context: Context) -> pb.DeleteObjectReply:
         deletion = await self._context.objects.delete(
@@ -192,7 +192,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
     async def ListUsers(self, request: pb.ListUsersRequest, context: Context) -> pb.ListUsersReply:
         views, uses = await users.list_users(self._context), await self._read_key_uses()
         messages = (_describe_user(self._context.meta.view, view, uses) for view in views)
-        return pb.ListUsersReply(users=await in_turns(collect(messages, USERS_A_TURN)))
+        return pb.ListUsersReply(users=await run_in_steps(collect(messages, USERS_A_TURN)))
 
     async def CreateAccessKey(self, request: pb.CreateAccessKeyRequest, context: Context) -> pb.AccessKey:
         if not request.user:
@@ -252,7 +252,7 @@ def _bucket(info: BucketInfo, context: AdminContext) -> pb.Bucket:
         criticality=info.policy.criticality.name.lower(),
         allow_fallback=info.policy.allow_fallback,
         survival_goal="" if goal is Goal.NONE else goal,
-        stored_as=profiles.stored_as(context, replace(info.policy, goal=goal)),
+        stored_as=profiles.resolve_scheme(context, replace(info.policy, goal=goal)),
         compression=info.compression,
         encryption=keys.encryption_name(info.encryption),
         named_key=info.encryption.named_key,
@@ -267,9 +267,9 @@ def _describe_user(control: ControlView, view: users.UserView, uses: Mapping[str
         enabled=view.user.standing is Standing.ENABLED,
         created_unix_ms=stamp_ms(view.user.created),
         keys=[key_message(control, row, uses) for row in view.keys],
-        policies=Entity.POLICY.among(attributes),
-        groups=Entity.GROUP.among(attributes),
-        roles=Entity.ROLE.among(attributes),
+        policies=Entity.POLICY.list_referenced(attributes),
+        groups=Entity.GROUP.list_referenced(attributes),
+        roles=Entity.ROLE.list_referenced(attributes),
         no_new_buckets=NO_NEW_BUCKETS in attributes,
         minio_compatible=MINIO_USER in attributes,
     )

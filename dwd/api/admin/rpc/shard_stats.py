@@ -141,7 +141,7 @@ def _sum(usage: pb.Usage, redundancy: pb.Redundancy, shards: Iterable[pb.ShardFi
     redundancy.gc_pending = sum(part.gc_pending for part in parts)
 
 
-def buckets_known(context: AdminContext) -> int | None:
+def count_buckets_if_fresh(context: AdminContext) -> int | None:
     """Returns the number of buckets, or None if the local replica of the control group may be stale."""
     try:
         context.meta.freshness.require()

@@ -6,15 +6,15 @@ from dataclasses import asdict
 
 from dwd.api.admin.context import PEER_SECONDS
 from dwd.api.admin.rpc.base import Context, Servicer
-from dwd.api.admin.rpc.leaders import from_node
+from dwd.api.admin.rpc.leaders import is_forwarded_call
 from dwd.base.errors import Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, hex_id, job_name
 from dwd.cluster.sharding.busy import jobs_by_shard
 from dwd.cluster.sharding.core.budget import daily_budget
-from dwd.cluster.sharding.core.criteria import CRITERIA, Mode, picked_for
+from dwd.cluster.sharding.core.criteria import CRITERIA, Mode, format_node_range
 from dwd.cluster.sharding.core.facts import ShardFacts
 from dwd.cluster.sharding.core.forecast import ERROR_MAX, HORIZON, Forecaster
-from dwd.cluster.sharding.core.keys import Spread, key_text, load_median
+from dwd.cluster.sharding.core.keys import Spread, find_load_median, key_text
 from dwd.cluster.sharding.core.rules import Rules, rules_of
 from dwd.cluster.sharding.core.split_policy import describe
 from dwd.cluster.sharding.rpc.reports import encode_load, encode_report
@@ -39,7 +39,9 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
     async def ShowShard(self, request: pb.ShowShardRequest, context: Context) -> pb.ShowShardReply:
         survey, rules = self._context.shards.survey, self._read_rules()
         shard = await survey.shard(request.shard)
-        median = load_median(await survey.keys(shard), shard.start, shard.end, trickle=rules.trickle)
+        median = find_load_median(
+            await survey.read_key_load(shard), shard.start, shard.end, trickle=rules.idle_threshold
+        )
         return pb.ShowShardReply(
             shard=self._describe_shards((shard,), rules)[0],
             pressure=str(rules.pressure(shard)),
@@ -56,13 +58,13 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
         hot_keys, remarks = [], []
         bounds = [0.0, *(shard.load.operations for shard in shards[HOT_SHARDS_MAX:])]
         for shard in shards[:HOT_SHARDS_MAX]:
-            keys = await survey.keys(shard)
+            keys = await survey.read_key_load(shard)
             bounds.append(keys.unlisted)
             for hot_key in keys.hot:
                 share = (hot_key.operations - hot_key.error) / keys.operations
                 figures = {"operations": hot_key.operations, "error": hot_key.error, "share": share}
                 hot_keys.append(pb.HotKeyInfo(key=key_text(hot_key.key), shard=shard.group, **figures))
-            median = load_median(keys, shard.start, shard.end, trickle=self._read_rules().trickle)
+            median = find_load_median(keys, shard.start, shard.end, trickle=self._read_rules().idle_threshold)
             if median.spread in {Spread.SINGLE_KEY, Spread.MOVING}:
                 remarks.append(f"shard {shard.group}: {describe(median)}")
         hot_keys.sort(key=lambda hot_key: -hot_key.operations)
@@ -75,7 +77,7 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
             admin.meta.view.topology().shard_map.require(GroupId(request.shard))
         if not admin.meta.leads(CONTROL_GROUP):
             leader = admin.host.leader_node(CONTROL_GROUP)
-            if not leader or from_node(context):
+            if not leader or is_forwarded_call(context):
                 raise Unavailable(
                     "raft.no_leader", "the control group currently has no leader", hint="see `dwctl raft status 0`"
                 )
@@ -95,7 +97,7 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
 
     async def ExplainShardMode(self, request: pb.ExplainShardModeRequest, context: Context) -> pb.ExplainShardModeReply:
         admin, rules = self._context, self._read_rules()
-        (budget, _), shards = await admin.shards.store.ledger(), await admin.shards.survey.shards()
+        (budget, _), shards = await admin.shards.store.read_budget(), await admin.shards.survey.shards()
         now_ms = admin.clock.unix_ms()
         return pb.ExplainShardModeReply(
             chosen=rules.chosen,
@@ -104,7 +106,7 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
             paused=rules.paused,
             dry_run=rules.dry_run,
             criteria=criteria_table(),
-            limits=rules.limits(),
+            limits=rules.describe_limits(),
             window_seconds=rules.window_seconds,
             gap_seconds=rules.gap_seconds,
             gap_left_seconds=budget.gap_left_seconds(now_ms, rules.gap_seconds),
@@ -151,22 +153,22 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
 
 def criteria_table() -> list[pb.ShardModeCriteria]:
     """Returns the criteria of each sharding mode."""
-    manual = pb.ShardModeCriteria(mode=Mode.MANUAL, nodes=picked_for(Mode.MANUAL))
+    manual = pb.ShardModeCriteria(mode=Mode.MANUAL, nodes=format_node_range(Mode.MANUAL))
     rows = (
-        pb.ShardModeCriteria(mode=mode, nodes=picked_for(mode), **asdict(criteria))
+        pb.ShardModeCriteria(mode=mode, nodes=format_node_range(mode), **asdict(criteria))
         for mode, criteria in CRITERIA.items()
     )
     return [manual, *rows]
 
 
 def _describe_forecast(group: GroupId, forecaster: Forecaster, rules: Rules, *, checks: bool) -> pb.ShardForecast:
-    crossing, error = forecaster.crossing(rules.operations_limit), forecaster.error
+    crossing, error = forecaster.predict_windows_to_limit(rules.operations_limit), forecaster.error
     return pb.ShardForecast(
         shard=group,
         operations=forecaster.load,
-        ahead=[forecaster.ahead(windows) for windows in range(1, HORIZON + 1)],
+        ahead=[forecaster.forecast(windows) for windows in range(1, HORIZON + 1)],
         error=error,
-        state="learning" if error is None else "predicting" if forecaster.trusted else "stopped",
+        state="learning" if error is None else "predicting" if forecaster.is_accurate else "stopped",
         limit_in_seconds=None if crossing is None else crossing * rules.window_seconds,
         checks=[pb.ForecastCheck(**asdict(check)) for check in forecaster.checks if checks],
     )

@@ -15,17 +15,17 @@ from dwd.api.admin.rpc.base import Context, Servicer, ask_nodes
 from dwd.api.admin.rpc.cluster_health import assess_health
 from dwd.api.admin.rpc.device_state import full_since_unix_ms, state_of
 from dwd.api.admin.rpc.protection import add_capacity, add_protection, report_local_protection
-from dwd.api.admin.rpc.shard_stats import add_local_stats, add_stats, buckets_known
+from dwd.api.admin.rpc.shard_stats import add_local_stats, add_stats, count_buckets_if_fresh
 from dwd.api.plugins.access import role_name
 from dwd.base.ids import GroupId, NodeId, group_kind, hex_id
 from dwd.base.units import time_left
 from dwd.blocks.healing.core.heal_settings import FULLY_REDUNDANT
-from dwd.blocks.placement.stored import single_copy_buckets
+from dwd.blocks.placement.stored import count_single_copy_buckets
 from dwd.meta.core.absences import AbsenceKind, absences
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow, OperatorRow, Standing
 from dwd.net.pki.peers import load_certificate
-from dwd.net.pki.renewal import Alarm, Life, alarm_of, life_of
+from dwd.net.pki.renewal import Alarm, Life, alarm_of, get_validity_period
 from dwd.net.pki.trust import authority_name
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import admin_pb2_grpc
@@ -123,15 +123,15 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
     reply.regions = await summary(context)
     reply.now_unix_ms = context.clock.unix_ms()
     reply.authorities.extend(authority_infos(topology, reply.now_unix_ms))
-    reply.redundancy.single_copy_buckets = single_copy_buckets(context.meta.view, context.topology)
-    add_answers(reply, topology, context.meta.groups(), replies, buckets=buckets_known(context))
+    reply.redundancy.single_copy_buckets = count_single_copy_buckets(context.meta.view, context.topology)
+    add_answers(reply, topology, context.meta.groups(), replies, buckets=count_buckets_if_fresh(context))
     add_capacity(context, reply)
     reply.reasons.extend(certificate_alarms(reply.nodes, reply.authorities, reply.now_unix_ms))
     _add_operators(reply, context.meta.view.operators().operators)
     for add in await CLUSTER_STATUS.in_use(context):
         await add(context, reply)
     reply.reasons.extend(context.regions.warnings())
-    if reply.health == "healthy" and is_urgent(reply.nodes, reply.authorities):
+    if reply.health == "healthy" and has_urgent_expiry(reply.nodes, reply.authorities):
         reply.health = "degraded"
     return reply
 
@@ -178,7 +178,7 @@ def _add_nodes(reply: pb.ClusterStatusReply, topology: Topology, replies: dict[N
 def _add_absences(reply: pb.ClusterStatusReply, topology: Topology) -> None:
     infos = {row.node: info for row, info in zip(topology.nodes, reply.nodes, strict=True)}
     for node, absence in absences(topology, AbsenceKind.MAINTENANCE).items():
-        if node in infos and absence.holds(reply.now_unix_ms):
+        if node in infos and absence.is_active(reply.now_unix_ms):
             infos[node].maintenance_until_unix_ms = absence.until_ms or 0
             infos[node].maintenance_reason = absence.notice.reason
     for node in absences(topology, AbsenceKind.FAILOVER).keys() & infos.keys():
@@ -299,7 +299,7 @@ def authority_infos(topology: Topology, now_ms: int) -> list[pb.Authority]:
     infos = []
     states = {row.certificate: row.state.name.lower() for row in topology.authority_rows}
     for certificate in topology.authorities():
-        life = life_of(load_certificate(certificate))
+        life = get_validity_period(load_certificate(certificate))
         infos.append(
             pb.Authority(
                 name=authority_name(certificate),
@@ -330,7 +330,7 @@ def certificate_alarms(nodes: Iterable[pb.NodeInfo], authorities: Iterable[pb.Au
     return lines
 
 
-def is_urgent(nodes: Iterable[pb.NodeInfo], authorities: Iterable[pb.Authority]) -> bool:
+def has_urgent_expiry(nodes: Iterable[pb.NodeInfo], authorities: Iterable[pb.Authority]) -> bool:
     """Returns whether a node certificate or the signing authority has expired or expires within days."""
     alarms = {node.certificate.alarm for node in nodes} | {
         authority.alarm for authority in authorities if authority.state == "signing"

@@ -13,7 +13,7 @@ from dwd.base.policy import Goal
 from dwd.cluster.survival.core.dead import AUTOPILOT, GRACE
 from dwd.cluster.survival.core.loss_analysis import Cost, LossAnalysis
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
-from dwd.cluster.survival.core.tree import LEVELS, tree_of
+from dwd.cluster.survival.core.tree import LEVELS, build_domain_tree
 from dwd.meta.core.absences import AbsenceKind, absences
 from dwd.meta.core.control.lookup import node_named, zone_named
 from dwd.meta.core.control.queries import GetBucket, GetTopology
@@ -52,7 +52,7 @@ class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
                 reason=verdict.reason,
                 remedy=verdict.remedy,
             )
-            for aim, verdict in await self._context.survival.assessor.verdicts(rows[:GOALS_MAX])
+            for aim, verdict in await self._context.survival.assessor.check_goals(rows[:GOALS_MAX])
         ]
         return pb.ListGoalsReply(goals=goals, more=len(rows) > GOALS_MAX)
 
@@ -64,7 +64,7 @@ class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
                 due_unix_ms=dead_node.due_ms,
                 waits_for=dead_node.waits_for,
             )
-            for dead_node in await self._context.survival.autopilot.review()
+            for dead_node in await self._context.survival.autopilot.review_dead_nodes()
         ]
         topology = self._context.meta.view.topology()
         return pb.ShowAutopilotReply(enabled=AUTOPILOT.of(topology), grace_seconds=GRACE.of(topology), nodes=nodes)
@@ -88,7 +88,7 @@ class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
 
     async def TellTraffic(self, request: pb.TellTrafficRequest, context: Context) -> pb.TellTrafficReply:
         listener = self._context.survival.door
-        return pb.TellTrafficReply(closed=listener.admission() is Admission.CLOSED, requests=listener.requests())
+        return pb.TellTrafficReply(closed=listener.admission() is Admission.CLOSED, requests=listener.count_requests())
 
 
 def tree_reply(picture: SurvivalSnapshot, down_to: str) -> pb.ShowTreeReply:
@@ -104,11 +104,13 @@ def tree_reply(picture: SurvivalSnapshot, down_to: str) -> pb.ShowTreeReply:
             total_bytes=branch.total_bytes,
             if_lost=_describe_cost(branch.cost),
         )
-        for depth, branch in tree_of(picture).walk()
+        for depth, branch in build_domain_tree(picture).walk()
         if branch.level in shown
     ]
     return pb.ShowTreeReply(
-        domains=domains, now=_describe_cost(LossAnalysis(picture).now()), doubts=picture.stock.doubts()
+        domains=domains,
+        now=_describe_cost(LossAnalysis(picture).compute_current_margin()),
+        doubts=picture.stock.list_caveats(),
     )
 
 

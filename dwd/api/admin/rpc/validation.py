@@ -11,7 +11,7 @@ from dwd.api.admin.rpc.base import Context
 from dwd.api.admin.version_wait import await_version
 from dwd.api.plugins.registry import REGISTERED
 from dwd.base.errors import InvalidArgument
-from dwd.base.validation.fields import Declared, declared, declared_as
+from dwd.base.validation.fields import Declared, get_declared_field, list_declared_fields
 from dwd.base.validation.media_types import check_allowed
 from dwd.base.validation.sniffing import HEAD_BYTES
 from dwd.meta.core.control.documents import RULES, RULES_VERSION
@@ -21,7 +21,7 @@ from dwd.objects.core.content_rules import (
     ContentRules,
     decode_rules,
     encode_rules,
-    without,
+    reset_rules,
 )
 from dwd.objects.core.content_validator import DOCUMENT_BYTES_MAX, build_validator
 from dwd.objects.core.names import NEW_KEY
@@ -29,7 +29,7 @@ from dwd.objects.values import ObjectHeaders
 from dwd.pb.admin.v1 import validation_pb2 as pb
 from dwd.pb.admin.v1 import validation_pb2_grpc
 from dwd.runtime import lazy
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 BUILT_IN_FIELDS = (
     "dwd.api.admin.iam:_NAME",
@@ -59,13 +59,13 @@ class ValidationServicer(validation_pb2_grpc.ValidationServicer):
         """Limits rule tests to one object at a time, because parsing takes ten times a document's size in memory."""
 
     async def ListFields(self, request: pb.ListFieldsRequest, context: Context) -> pb.ListFieldsReply:
-        fields = (declared_as(request.name),) if request.name else declared()
+        fields = (get_declared_field(request.name),) if request.name else list_declared_fields()
         return pb.ListFieldsReply(fields=[_describe_field(field) for field in fields])
 
     async def TestField(self, request: pb.TestFieldRequest, context: Context) -> pb.Verdict:
         """Tests a value against a field's rules. Invalid UTF-8 is treated as it is by APIs that accept bytes."""
         try:
-            declared_as(request.name).check(request.value.decode("utf-8", "surrogateescape"))
+            get_declared_field(request.name).check(request.value.decode("utf-8", "surrogateescape"))
         except InvalidArgument as error:
             return _describe_refusal(error)
         return pb.Verdict(accepted=True)
@@ -105,13 +105,13 @@ async def change_rules(context: AdminContext, bucket: str, given: ContentRules, 
 
     Raises InvalidArgument for invalid rules, or NotFound objects.no_such_bucket.
     """
-    rules = replace(without(await rules_of(context, bucket), unset), **given.changed())
+    rules = replace(reset_rules(await rules_of(context, bucket), unset), **given.non_defaults())
     if len(rules.types) > TYPES_MAX:
         raise InvalidArgument("objects.too_many_types", f"a bucket can allow at most {TYPES_MAX} types")
     if len(rules.schema.encode()) > SCHEMA_BYTES_MAX:
         raise InvalidArgument("objects.schema_too_large", f"a schema can be at most {SCHEMA_BYTES_MAX:,} bytes")
     rules = replace(rules, types=tuple(map(check_allowed, rules.types)))
-    await in_turns(build_validator(rules))
+    await run_in_steps(build_validator(rules))
     await await_version(context, RULES_VERSION)
     await context.objects.set_document(OPERATOR, bucket, RULES, encode_rules(rules), deadline=context.deadline())
     return rules
@@ -124,12 +124,12 @@ async def try_rules(
 
     `head` is its first bytes, or all of it if it fits in DOCUMENT_BYTES_MAX.
     """
-    validator = await in_turns(build_validator(await rules_of(context, bucket)))
-    validator.admit(key, headers)
-    validator.admit_size(size)
-    validator.admit_head(headers, head[:HEAD_BYTES])
+    validator = await run_in_steps(build_validator(await rules_of(context, bucket)))
+    validator.check_key_and_headers(key, headers)
+    validator.check_size(size)
+    validator.check_leading_bytes(headers, head[:HEAD_BYTES])
     if size <= DOCUMENT_BYTES_MAX:
-        await in_turns(validator.admit_document(headers, head))
+        await run_in_steps(validator.admit_document(headers, head))
 
 
 def _describe_field(field: Declared) -> pb.Field:

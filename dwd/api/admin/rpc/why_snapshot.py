@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc import healing, status
-from dwd.api.admin.rpc.cluster_settings.in_use import all_on_nodes
+from dwd.api.admin.rpc.cluster_settings.in_use import check_all_on_nodes
 from dwd.api.admin.why.snapshot import ClusterSnapshot, DeferredRepair, DeviceSnapshot, GroupSnapshot, NodeSnapshot
 from dwd.base.ids import NodeId, parse_hex_id
 from dwd.cluster.survival.core.dead import AUTOPILOT, dead_nodes
@@ -21,13 +21,15 @@ from dwd.pb.admin.v1 import admin_pb2, heal_pb2, settings_pb2
 async def take_snapshot(context: AdminContext) -> ClusterSnapshot:
     """Collects the status, repair progress and settings of every node."""
     cluster, heal, settings = await asyncio.gather(
-        status.cluster_status(context), healing.cluster_healing(context), all_on_nodes(context)
+        status.cluster_status(context), healing.fetch_heal_status(context), check_all_on_nodes(context)
     )
     snapshot = snapshot_of(cluster, heal, lambda node: context.host.last_contact(NodeId(parse_hex_id(node))))
-    return with_pending(snapshot, settings, context.meta.view.topology(), context.jobs.live(), cluster.now_unix_ms)
+    return add_pending_changes(
+        snapshot, settings, context.meta.view.topology(), context.jobs.live(), cluster.now_unix_ms
+    )
 
 
-def with_pending(
+def add_pending_changes(
     snapshot: ClusterSnapshot,
     settings: Iterable[settings_pb2.SettingOnNode],
     topology: Topology,

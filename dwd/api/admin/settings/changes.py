@@ -13,14 +13,14 @@ from dwd.api.admin.context import AdminContext
 from dwd.api.admin.points import NOT_ROLLED_BACK, SETTINGS_CHECKS
 from dwd.api.admin.settings.checks import CHECKED_WHEN_UNSET, CHECKS
 from dwd.api.admin.settings.minio_switch import check_minio_switch
-from dwd.api.admin.settings.names import key_words, text_words
+from dwd.api.admin.settings.names import format_setting_key, format_stored_value
 from dwd.api.admin.settings.snapshot import Snapshot, read_snapshot
 from dwd.api.admin.version_wait import await_version
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, NodeId, RegionId, stamp_ms
-from dwd.base.remarks import kept_remark
+from dwd.base.remarks import sanitize_remark
 from dwd.base.settings.declaration import BAD_VALUE, AnySetting, Values
 from dwd.base.settings.keys import split_key
 from dwd.base.settings.proposal import Proposal
@@ -30,8 +30,8 @@ from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.settings import table
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingChangeRow, SettingEdit
 from dwd.meta.core.control.settings.compatible import commands_for
-from dwd.meta.records import until_uncontended
-from dwd.net.middleware.current import changed
+from dwd.meta.records import retry_on_conflict
+from dwd.net.middleware.current import record_audit_change
 
 CHANGES_SHOWN = 5
 _SEE = "run `dwctl settings history` to list versions"
@@ -81,7 +81,7 @@ def plan_edits(context: AdminContext, requested: Collection[SettingEdit], snapsh
     """
     edits = {edit.key: edit.value for edit in requested}
     if twice := [edit.key for edit in requested if edits[edit.key] != edit.value]:
-        message = f"{key_words(context, twice[0])} is specified twice"
+        message = f"{format_setting_key(context, twice[0])} is specified twice"
         raise InvalidArgument("settings.twice", message, hint="specify it only once")
     proposal = check_edits(context, edits, snapshot)
     proposal.require_effective()
@@ -108,7 +108,7 @@ async def make_plan(context: AdminContext, planner: Planner, *, expected: int | 
     """Plans a change without applying it. Raises Conflict settings.changed if the version is not `expected`."""
     snapshot = await read_snapshot(context)
     if expected is not None and expected != snapshot.version:
-        raise _changed(context, snapshot, snapshot.after(expected))
+        raise _changed(context, snapshot, snapshot.list_changes_after(expected))
     plan = planner(snapshot)
     return replace(plan, notes=plan.notes + await check_minio_switch(context, plan.proposal))
 
@@ -121,7 +121,7 @@ async def apply_plan(
     Raises Conflict settings.changed if someone else changed one of the same values concurrently, or any value since
     the `expected` version.
     """
-    reason = kept_remark(reason, "settings.reason")
+    reason = sanitize_remark(reason, "settings.reason")
     await await_version(context, table.VERSION)
     plan: Plan | None = None
 
@@ -130,7 +130,9 @@ async def apply_plan(
         if plan is not None:
             snapshot = await read_snapshot(context)
             if conflicts := [
-                row for row in snapshot.after(plan.version) if plan.pinned or row.key in plan.proposal.edits
+                row
+                for row in snapshot.list_changes_after(plan.version)
+                if plan.pinned or row.key in plan.proposal.edits
             ]:
                 raise _changed(context, snapshot, conflicts)
         plan = await make_plan(context, planner, expected=expected)
@@ -141,7 +143,7 @@ async def apply_plan(
         "the settings keep being changed concurrently; your change was not applied",
         hint="try again",
     )
-    return await until_uncontended("the settings", attempt, conflict="meta.settings_changed", busy=busy)
+    return await retry_on_conflict("the settings", attempt, conflict="meta.settings_changed", busy=busy)
 
 
 def plan_rollback(context: AdminContext, to: int | None, name: str, skip: Collection[str], snapshot: Snapshot) -> Plan:
@@ -173,8 +175,11 @@ def plan_rollback(context: AdminContext, to: int | None, name: str, skip: Collec
         pinned=True,
         reason=f"rollback to version {to}",
         notes=(
-            *(f"{key_words(context, key)} is skipped: its owner has been removed." for key in gone),
-            *(f"{key_words(context, key)} is skipped: only `dwctl compliance` can change it." for key in switches),
+            *(f"{format_setting_key(context, key)} is skipped: its owner has been removed." for key in gone),
+            *(
+                f"{format_setting_key(context, key)} is skipped: only `dwctl compliance` can change it."
+                for key in switches
+            ),
         ),
     )
 
@@ -188,7 +193,7 @@ async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) ->
     commands = (*commands_for(whole, meta.version(CONTROL_GROUP)), *_touch_released_tiers(proposal))
     receipts = [await meta.control(command, deadline=context.deadline()) for command in commands]
     for key, text in proposal.edits.items():
-        changed(key, proposal.before.setting(key), text)
+        record_audit_change(key, proposal.before.setting(key), text)
     try:
         await meta.refresh_view(deadline=context.deadline())
     except Unavailable as error:
@@ -207,8 +212,8 @@ def _touch_released_tiers(proposal: Proposal) -> Iterable[SetSetting]:
 
 def _changed(context: AdminContext, snapshot: Snapshot, changes: Collection[SettingChangeRow]) -> Conflict:
     lines = [
-        f"  version {row.version}, {format_time(stamp_ms(row.changed))}, {row.by}: {key_words(context, row.key)} "
-        f"from {text_words(row.key, row.before) or 'unset'} to {text_words(row.key, row.after) or 'unset'}"
+        f"  version {row.version}, {format_time(stamp_ms(row.changed))}, {row.by}: {format_setting_key(context, row.key)} "
+        f"from {format_stored_value(row.key, row.before) or 'unset'} to {format_stored_value(row.key, row.after) or 'unset'}"
         for row in list(changes)[:CHANGES_SHOWN]
     ]
     if len(changes) > CHANGES_SHOWN:

@@ -11,7 +11,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.policy import AUTO, Goal, Policy
 from dwd.base.settings.declaration import TIER, AnySetting, Values
-from dwd.base.settings.proposal import without_effect
+from dwd.base.settings.proposal import no_effect_error
 from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS
 from dwd.blocks.healing.core.heal_settings import PACE
 from dwd.blocks.placement.core.choice import validate
@@ -62,21 +62,21 @@ def _require_achievable_goal(context: AdminContext, values: Values) -> None:
 def _require_devices(setting: AnySetting, context: AdminContext, values: Values) -> None:
     node, topology = values.scope.node, context.meta.view.topology()
     if node is not None and not any(row.node == node for row in topology.devices):
-        raise without_effect(setting, f"{node_name(topology, node)} has no devices", hint="see `dwctl device list`")
+        raise no_effect_error(setting, f"{node_name(topology, node)} has no devices", hint="see `dwctl device list`")
 
 
 def _require_peer_region(context: AdminContext, values: Values) -> None:
     federation = context.meta.view.federation()
     if federation is None:
-        raise without_effect(BANDWIDTH, "this cluster has no other regions", hint="see `dwctl region --help`")
+        raise no_effect_error(BANDWIDTH, "this cluster has no other regions", hint="see `dwctl region --help`")
     if values.scope.region == federation.own.number:
-        raise without_effect(BANDWIDTH, "a region does not replicate to itself", hint="specify the destination region")
+        raise no_effect_error(BANDWIDTH, "a region does not replicate to itself", hint="specify the destination region")
 
 
 def _require_no_downgrade(context: AdminContext, values: Values) -> None:
     limit, active = values[VERSION_MAX], context.meta.version(CONTROL_GROUP)
     if limit is not None and limit < active:
-        raise without_effect(
+        raise no_effect_error(
             VERSION_MAX,
             f"version {active} is already active, and a setting cannot lower it",
             hint=f"specify {active} or higher",

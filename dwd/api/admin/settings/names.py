@@ -56,7 +56,7 @@ def scope_named(context: AdminContext, *, node: str = "", bucket: str = "", regi
     federation = view.federation()
     if federation is None:
         raise NotFound("geo.no_such_region", "this cluster has no regions", hint="see `dwctl region --help`")
-    return Scope(region=federation.charter.named(region).number)
+    return Scope(region=federation.charter.region_by_name(region).number)
 
 
 def require_scope(setting: AnySetting, scope: Scope) -> None:
@@ -72,7 +72,7 @@ def require_scope(setting: AnySetting, scope: Scope) -> None:
     raise InvalidArgument("settings.scope", f"{setting.name} cannot be set per {level}", hint=hint)
 
 
-def scope_words(context: AdminContext, scope: Scope) -> str:
+def format_scope(context: AdminContext, scope: Scope) -> str:
     """Formats a scope as "node n3", "bucket photos" or "region eu". Returns "" for the cluster."""
     view = context.meta.view
     if scope.node is not None:
@@ -80,21 +80,21 @@ def scope_words(context: AdminContext, scope: Scope) -> str:
     if scope.region is not None:
         with suppress(NotFound):
             if federation := view.federation():
-                return f"region {federation.charter.numbered(scope.region).name}"
+                return f"region {federation.charter.region_by_number(scope.region).name}"
         return f"region {scope.region}"
     return f"bucket {scope.bucket}" if scope.bucket else ""
 
 
-def key_words(context: AdminContext, key: str) -> str:
+def format_setting_key(context: AdminContext, key: str) -> str:
     """Returns "heal.pace" or "heal.pace of node n3"."""
     name, scope = split_key(key)
-    return f"{name} of {owner}" if (owner := scope_words(context, scope)) else name
+    return f"{name} of {owner}" if (owner := format_scope(context, scope)) else name
 
 
-def text_words(key: str, text: str) -> str:
+def format_stored_value(key: str, text: str) -> str:
     """Formats a stored value for display. The setting may be unknown to this daemon."""
     setting = CATALOGUE.get(split_key(key)[0])
-    return setting.shown(text) if setting else text
+    return setting.format_stored(text) if setting else text
 
 
 def _find_closest_name(name: str) -> str:

@@ -31,7 +31,7 @@ class Snapshot:
     def texts(self) -> dict[str, str]:
         return {key: row.value for key, row in self.rows.items()}
 
-    def after(self, version: int) -> tuple[SettingChangeRow, ...]:
+    def list_changes_after(self, version: int) -> tuple[SettingChangeRow, ...]:
         """Returns the changes made since a version."""
         return tuple(row for row in self.changes if row.version > version)
 
@@ -39,7 +39,7 @@ class Snapshot:
         """Yields the changes grouped by version, newest first."""
         return (tuple(rows) for _, rows in groupby(self.changes, key=lambda row: row.version))
 
-    def last_moved(self, setting: AnySetting, scope: Scope) -> SettingChangeRow | None:
+    def find_last_change(self, setting: AnySetting, scope: Scope) -> SettingChangeRow | None:
         """Returns the last change that altered the effective value. It may be a tier change or an unset."""
         texts = self.texts()
         present = setting.resolve(Texts(texts), scope)

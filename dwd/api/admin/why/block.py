@@ -48,7 +48,7 @@ def explain(snapshot: ClusterSnapshot, block: BlockSnapshot) -> Explanation:
         what="block",
         standing=f"of {block.place} in shard {block.shard}, {block.profile}; {status_of(snapshot, block)}",
         reasons=tuple(reasons(snapshot, block)),
-        subjects=(subjects.group(block.shard), *away(snapshot, block)),
+        subjects=(subjects.group(block.shard), *list_unavailable_nodes(snapshot, block)),
     )
 
 
@@ -58,12 +58,12 @@ def status_of(snapshot: ClusterSnapshot, block: BlockSnapshot) -> str:
         return "not evaluated on this node"
     if not block.is_readable(snapshot):
         return "currently unreadable"
-    if assessment.degraded or away(snapshot, block):
+    if assessment.degraded or list_unavailable_nodes(snapshot, block):
         return "readable but degraded"
     return "whole"
 
 
-def away(snapshot: ClusterSnapshot, block: BlockSnapshot) -> tuple[str, ...]:
+def list_unavailable_nodes(snapshot: ClusterSnapshot, block: BlockSnapshot) -> tuple[str, ...]:
     """Returns the event subjects of the nodes that hold the block's unavailable fragments."""
     unavailable = (device for device in snapshot.devices if device.id in block.devices and device.state not in SERVING)
     return tuple(dict.fromkeys(subjects.node(device.node_name) for device in unavailable))
@@ -88,6 +88,6 @@ def reasons(snapshot: ClusterSnapshot, block: BlockSnapshot) -> Iterator[Reason]
         return
     elif assessment.cause is not None:
         yield Reason(about=about, waits_for=_REPAIRS[assessment.cause], next="dwctl heal status")
-    elif assessment.stranded or (assessment.degraded and not away(snapshot, block)):
+    elif assessment.stranded or (assessment.degraded and not list_unavailable_nodes(snapshot, block)):
         blocker = "a writable device that has no other fragment of the block"
         yield Reason(about=about, waits_for=blocker, next="add a device or a node, or start the ones that are down")

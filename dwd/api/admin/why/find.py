@@ -112,7 +112,11 @@ async def _find_job(context: AdminContext, snapshot: ClusterSnapshot, name: str)
 
 async def _find_node(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
     matched = next((entry for entry in snapshot.nodes if name in {entry.name, entry.id}), None)
-    return None if matched is None else node.explain(snapshot, matched, job.about(context, {matched.name, matched.id}))
+    return (
+        None
+        if matched is None
+        else node.explain(snapshot, matched, job.list_affecting_jobs(context, {matched.name, matched.id}))
+    )
 
 
 async def _find_group(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
@@ -125,7 +129,7 @@ async def _find_group(context: AdminContext, snapshot: ClusterSnapshot, name: st
     if group_kind(matched.group) == "shard":
         return await shard.explain(context, snapshot, matched)
     names = {str(matched.group), group_kind(matched.group)}
-    return group.explain(snapshot, matched, job.about(context, names, arguments={"group"}))
+    return group.explain(snapshot, matched, job.list_affecting_jobs(context, names, arguments={"group"}))
 
 
 async def _find_device(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
@@ -136,7 +140,7 @@ async def _find_device(context: AdminContext, snapshot: ClusterSnapshot, name: s
     if not matches:
         return None
     prefixes = {matches[0].id[:end] for end in range(SHORT_CHARS_MIN, len(matches[0].id) + 1)}
-    return device.explain(snapshot, matches[0], job.about(context, prefixes, arguments={"device"}))
+    return device.explain(snapshot, matches[0], job.list_affecting_jobs(context, prefixes, arguments={"device"}))
 
 
 async def _bucket(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
@@ -144,7 +148,9 @@ async def _bucket(context: AdminContext, snapshot: ClusterSnapshot, name: str) -
     if row is None:
         return None
     deleting, shards = row.state is BucketState.DELETING, context.meta.holders(name)
-    explanation = _explain_bucket(snapshot, name, shards, deleting=deleting, jobs=job.about(context, {name}))
+    explanation = _explain_bucket(
+        snapshot, name, shards, deleting=deleting, jobs=job.list_affecting_jobs(context, {name})
+    )
     return await _add_shards_and_goals(context, explanation, shards, (row,))
 
 
@@ -156,7 +162,7 @@ async def _find_object(context: AdminContext, snapshot: ClusterSnapshot, name: s
     bucket, _, key = name.removeprefix("s3://").partition("/")
     if not key or context.meta.view.bucket(bucket) is None:
         return None
-    async with current.part(Effect.READ, bucket, key):  # it reveals that the object exists, and its size
+    async with current.wrap_subrequest(Effect.READ, bucket, key):  # it reveals that the object exists, and its size
         return await lookup.explain_object(context, snapshot, bucket, key)
 
 
@@ -226,7 +232,7 @@ def _explain_cluster(snapshot: ClusterSnapshot) -> Explanation:
 
 async def _goal_reasons(context: AdminContext, buckets: Sequence[BucketRow]) -> tuple[Reason, ...]:
     """Explains the buckets' unmet survival goals. Violated goals come before those at risk."""
-    assessments = await context.survival.assessor.verdicts(buckets)
+    assessments = await context.survival.assessor.check_goals(buckets)
     unmet = [(aim, assessment) for aim, assessment in assessments if assessment.state is not GoalState.KEPT]
     unmet.sort(key=lambda pair: pair[1].state is GoalState.AT_RISK)
     reasons = [

@@ -23,7 +23,9 @@ def explain(context: AdminContext, snapshot: ClusterSnapshot, wanted: str, row: 
     )
 
 
-def about(context: AdminContext, names: set[str], *, arguments: set[str] | None = None) -> tuple[Reason, ...]:
+def list_affecting_jobs(
+    context: AdminContext, names: set[str], *, arguments: set[str] | None = None
+) -> tuple[Reason, ...]:
     """Returns a reason for each live job with an argument value in `names`. `arguments` limits which are checked."""
     return tuple(
         reason_of(row)
@@ -44,7 +46,7 @@ def reason_of(row: JobRow) -> Reason:
 
 def _describe_status(context: AdminContext, row: JobRow) -> str:
     text = f"{row.kind} is {row.state.name.lower()}"
-    if row.over:
+    if row.is_finished:
         return f"{text}: {row.error}" if row.error else text
     text += f" at step {step_title(row.step_name)}"
     if row.total:
@@ -57,7 +59,7 @@ def _describe_status(context: AdminContext, row: JobRow) -> str:
 
 def _list_reasons(context: AdminContext, snapshot: ClusterSnapshot, row: JobRow) -> list[Reason]:
     id_ = job_name(row.job)
-    if row.over:
+    if row.is_finished:
         return []
     if not snapshot.is_led(CONTROL_GROUP):
         return [

@@ -10,7 +10,7 @@ from dwd.api.admin.why import block, group
 from dwd.api.admin.why.explanation import Explanation, Reason
 from dwd.api.admin.why.snapshot import ClusterSnapshot
 from dwd.base import subjects
-from dwd.base.blocks import lies_in_depot
+from dwd.base.blocks import is_remote_tier_profile
 from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import BlockId, GroupId, hex_id
 from dwd.base.units import counted, format_bytes
@@ -50,7 +50,11 @@ async def explain_object(context: AdminContext, snapshot: ClusterSnapshot, bucke
         what="object",
         standing=f"{format_bytes(row.size)} in shard {shard}; {text}",
         reasons=tuple(_attribute_to_blocks(reason, count) for reason, count in reason_counts.most_common(REASONS_MAX)),
-        subjects=tuple(dict.fromkeys((*about, *(node for entry in blocks for node in block.away(snapshot, entry))))),
+        subjects=tuple(
+            dict.fromkeys(
+                (*about, *(node for entry in blocks for node in block.list_unavailable_nodes(snapshot, entry)))
+            )
+        ),
     )
 
 
@@ -92,7 +96,7 @@ def _assess_block(context: AdminContext, shard: GroupId, owned: OwnedBlock) -> b
     summary = block.BlockSnapshot(
         id=row.block.hex(), place=f"{owned.bucket}/{owned.key}", shard=shard, profile=row.profile
     )
-    assessment = None if lies_in_depot(row.profile) else context.healing.walker.verdict(row)
+    assessment = None if is_remote_tier_profile(row.profile) else context.healing.walker.assess(row)
     if assessment is None:
         return summary
     devices = tuple(map(hex_id, locations(context.topology, row).values()))

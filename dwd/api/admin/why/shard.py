@@ -15,7 +15,7 @@ from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.cluster.sharding.busy import jobs_by_shard
 from dwd.cluster.sharding.core.decisions import Action, DecisionRow
 from dwd.cluster.sharding.core.facts import ShardFacts
-from dwd.cluster.sharding.core.keys import Median, Spread, key_text, load_median
+from dwd.cluster.sharding.core.keys import Median, Spread, find_load_median, key_text
 from dwd.cluster.sharding.core.rules import Rules, rules_of
 from dwd.cluster.sharding.core.split_policy import describe
 
@@ -27,14 +27,16 @@ async def explain(context: AdminContext, snapshot: ClusterSnapshot, found: Group
     """Explains a shard. Raises NotFound if it has just been removed from the shard map."""
     number, survey = GroupId(found.group), context.shards.survey
     shard, rules = await survey.shard(number), rules_of(context.meta.view.topology())
-    waiting = job_reasons(context, {number}) or job.about(context, {str(number)}, arguments={"group"})
+    waiting = job_reasons(context, {number}) or job.list_affecting_jobs(context, {str(number)}, arguments={"group"})
     if not waiting and rules.pressure(shard).share >= 1:
-        median = load_median(await survey.keys(shard), shard.start, shard.end, trickle=rules.trickle)
+        median = find_load_median(
+            await survey.read_key_load(shard), shard.start, shard.end, trickle=rules.idle_threshold
+        )
         last = None
         if snapshot.is_led(CONTROL_GROUP):
             with suppress(DwError):  # the rest of the answer is still worth having
                 last = next(iter(await context.shards.store.decisions(number, 1)), None)
-        waiting = (unsplit(shard, rules, median, last),)
+        waiting = (explain_unsplit_shard(shard, rules, median, last),)
     result = group.explain(snapshot, found, waiting)
     keys = f"keys from {key_text(shard.start) or 'the first'} to {key_text(shard.end) or 'the last'}"
     return replace(
@@ -42,7 +44,7 @@ async def explain(context: AdminContext, snapshot: ClusterSnapshot, found: Group
     )
 
 
-def unsplit(shard: ShardFacts, rules: Rules, median: Median, last: DecisionRow | None) -> Reason:
+def explain_unsplit_shard(shard: ShardFacts, rules: Rules, median: Median, last: DecisionRow | None) -> Reason:
     """Explains why a shard over its limit is not split. `last` is the latest sharding decision about the shard."""
     about, number = f"shard {shard.group}, which is over its limit,", shard.group
     if rules.size_pressure(shard).share < 1 and median.spread in {Spread.SINGLE_KEY, Spread.MOVING}:
@@ -76,10 +78,10 @@ async def overview(context: AdminContext, shards: Collection[int]) -> tuple[Reas
     without_job = [
         shard for shard in await context.shards.survey.shards() if shard.group in shards and shard.group not in busy
     ]
-    return (*job_reasons(context, shards), *hottest(without_job, rules_of(view.topology())))
+    return (*job_reasons(context, shards), *explain_hottest_shards(without_job, rules_of(view.topology())))
 
 
-def hottest(shards: Collection[ShardFacts], rules: Rules) -> Iterator[Reason]:
+def explain_hottest_shards(shards: Collection[ShardFacts], rules: Rules) -> Iterator[Reason]:
     for shard in sorted(shards, key=lambda facts: -rules.pressure(facts).share)[:NAMED_MAX]:
         if (pressure := rules.pressure(shard)).share >= 1:
             what = f"a split, or less load: it has {pressure}"

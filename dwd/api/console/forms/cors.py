@@ -4,7 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from dwd.api.console.forms.fields import DocumentForm, Field, Fieldset, Row, Rows, format_count, parse_count, reject
+from dwd.api.console.forms.fields import (
+    DocumentForm,
+    Field,
+    Fieldset,
+    Row,
+    Rows,
+    format_count,
+    make_form_error,
+    parse_count,
+)
 from dwd.api.s3.core.cors import CorsRule, read_rules, rules_document
 from dwd.base.work import Work
 
@@ -38,9 +47,9 @@ def _build(rows: Rows, original: CorsRule | None) -> CorsRule:
         tuple(text for (text,) in rows[fieldset] if text.strip()) for fieldset in ("origins", "headers", "exposed")
     )
     if not origins or not methods:
-        raise reject("the rule allows nothing", "enter an origin and select a method")
+        raise make_form_error("the rule allows nothing", "enter an origin and select a method")
     if len(name) > _NAME_CHARACTERS_MAX:
-        raise reject("the name is too long", f"use at most {_NAME_CHARACTERS_MAX} characters")
+        raise make_form_error("the name is too long", f"use at most {_NAME_CHARACTERS_MAX} characters")
     return CorsRule(
         rule_id=name,
         origins=origins,

@@ -77,12 +77,12 @@ def _read_rows(fieldset: Fieldset, stored: Rows, posted: Mapping[str, str]) -> I
             for column, field in enumerate(fieldset.fields)
         )
         if any(character < " " and character not in "\t\r\n" for character in "".join(row)):
-            raise reject(f"{fieldset.title} contains a control character", "remove it")
+            raise make_form_error(f"{fieldset.title} contains a control character", "remove it")
         if any(row) or not fieldset.add_label:
             yield row
 
 
-def reject(message: str, hint: str) -> InvalidArgument:
+def make_form_error(message: str, hint: str) -> InvalidArgument:
     return InvalidArgument("console.value", message, hint=hint)
 
 
@@ -90,7 +90,7 @@ def parse_count(text: str, label: str, *, least: int = 0) -> int | None:
     """Parses a whole number, or returns None for a blank field. Raises InvalidArgument."""
     count = parse_number(text.strip())
     if text.strip() and (count is None or count < least):
-        raise reject(f"{label} cannot be {text[:40]!r}", f"enter a whole number of at least {least}")
+        raise make_form_error(f"{label} cannot be {text[:40]!r}", f"enter a whole number of at least {least}")
     return count
 
 

@@ -5,9 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from dwd.api.console.forms.fields import DocumentForm, Field, Fieldset, Row, Rows, format_count, parse_count, reject
+from dwd.api.console.forms.fields import (
+    DocumentForm,
+    Field,
+    Fieldset,
+    Row,
+    Rows,
+    format_count,
+    make_form_error,
+    parse_count,
+)
 from dwd.api.s3.core.lifecycle import lifecycle_document, read_lifecycle
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.numbers import parse_number
 from dwd.base.quantities import parse_bytes
 from dwd.base.units import counted, format_bytes
@@ -60,7 +69,7 @@ _FIELDSETS = (
 
 def _write(rules: Sequence[Rule]) -> Work[bytes]:
     """Encodes the rules as XML. S3's legacy prefix syntax is kept only if no rule needs a filter."""
-    if any(not rule.old_form or rule.filter.looks_at_content for rule in rules):
+    if any(not rule.old_form or rule.filter.tests_tags_or_size for rule in rules):
         rules = [replace(rule, old_form=False) for rule in rules]
     return lifecycle_document(Rules(rules=tuple(rules)))
 
@@ -104,15 +113,17 @@ def _build(rows: Rows, original: Rule | None) -> Rule:
         abort_days=parse_count(abort_days, "the days for incomplete uploads", least=1),
     )
     if rule.expires and rule.sweeps_markers:
-        raise reject("one rule cannot both expire objects and remove delete markers", "use two rules")
+        raise make_form_error("one rule cannot both expire objects and remove delete markers", "use two rules")
     if rule.noncurrent_kept and rule.noncurrent_days is None:
-        raise reject("the rule exempts earlier versions but deletes none", "enter the days after being replaced")
+        raise make_form_error(
+            "the rule exempts earlier versions but deletes none", "enter the days after being replaced"
+        )
     return rule
 
 
 def _build_noncurrent_move(days: str, kept: str, storage_class: str) -> Move:
     if not days.strip():
-        raise reject("a transition of earlier versions has no time", "enter the days after being replaced")
+        raise make_form_error("a transition of earlier versions has no time", "enter the days after being replaced")
     when = When(days=parse_count(days, "the days for earlier versions"))
     return Move(when=when, storage_class=storage_class, kept=parse_count(kept, "the number of exempt versions") or 0)
 
@@ -126,7 +137,7 @@ def _parse_when(text: str) -> When:
     if (days := parse_number(text.strip())) is not None:
         return When(days=days)
     if (unix_ms := parse_iso_date(f"{text.strip()}T00:00:00Z")) is None:
-        raise reject(f"{text[:40]!r} is neither a number of days nor a date", "write it like 30 or 2030-12-31")
+        raise make_form_error(f"{text[:40]!r} is neither a number of days nor a date", "write it like 30 or 2030-12-31")
     return When(unix_ms=unix_ms)
 
 
@@ -142,7 +153,7 @@ def _summarize(rule: Rule) -> Row:
 def _describe_filter(scope: Filter) -> Iterator[str]:
     if scope.prefix:
         yield f"prefix {scope.prefix!r}"
-    yield from (visible(f"tag {tag.key}={tag.value}") for tag in scope.tags)
+    yield from (escape_invisible(f"tag {tag.key}={tag.value}") for tag in scope.tags)
     if scope.larger_than is not None:
         yield f"larger than {format_bytes(scope.larger_than)}"
     if scope.smaller_than is not None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from dwd.api.console.forms.fields import DocumentForm, Field, Fieldset, Row
-from dwd.api.s3.core.tagging import BUCKET_TAGS_MAX, checked_tags, read_tags, tags_document
+from dwd.api.s3.core.tagging import BUCKET_TAGS_MAX, read_tags, tags_document, validate_tags
 from dwd.base.work import Work
 
 
@@ -15,7 +15,7 @@ def _read(document: bytes) -> Work[Sequence[Row]]:
 
 def _write(tags: Sequence[Row]) -> Work[bytes]:
     yield
-    return tags_document(checked_tags(((key, value) for key, value in tags), BUCKET_TAGS_MAX))
+    return tags_document(validate_tags(((key, value) for key, value in tags), BUCKET_TAGS_MAX))
 
 
 FORM: DocumentForm[Row] = DocumentForm(

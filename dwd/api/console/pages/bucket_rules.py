@@ -7,10 +7,10 @@ from typing import Any
 
 from dwd.api.console.formats import url
 from dwd.api.console.forms import cors, lifecycle, tags
-from dwd.api.console.forms.fields import DocumentForm, hash_document, reject, require_unchanged
+from dwd.api.console.forms.fields import DocumentForm, hash_document, make_form_error, require_unchanged
 from dwd.api.console.page import Arguments, Done, Page, Values, View
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 FORMS: Mapping[str, DocumentForm[Any]] = {"lifecycle": lifecycle.FORM, "cors": cors.FORM, "tagging": tags.FORM}
 
@@ -73,12 +73,12 @@ async def _load_entries(view: View, kind: str, seen: str) -> list[Any]:
 
 
 async def _read_entries(kind: str, document: str) -> list[Any]:
-    return list(await in_turns(FORMS[kind].read(document.encode()))) if document else []
+    return list(await run_in_steps(FORMS[kind].read(document.encode()))) if document else []
 
 
 async def _store_entries(view: View, kind: str, entries: Sequence[object], seen: str, verb: str) -> Done:
     form, bucket = FORMS[kind], view.arguments["bucket"]
-    document = (await in_turns(form.write(entries))).decode() if entries else ""
+    document = (await run_in_steps(form.write(entries))).decode() if entries else ""
     try:
         await view.call(
             "BucketConfiguration/SetBucketConfiguration", bucket=bucket, kind=kind, document=document, seen_sha256=seen
@@ -86,7 +86,7 @@ async def _store_entries(view: View, kind: str, entries: Sequence[object], seen:
     except InvalidArgument as error:
         if "why" not in error.fields:  # S3's message blames the XML, which the user never saw
             raise
-        raise reject(str(error.fields["why"]), f"correct the {form.noun}") from None
+        raise make_form_error(str(error.fields["why"]), f"correct the {form.noun}") from None
     return Done(message=f"{verb} the {form.noun}.", go_to=url("buckets", bucket, "settings"))
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.api.console.formats import url
-from dwd.api.console.forms.fields import hash_document, reject, require_unchanged
+from dwd.api.console.forms.fields import hash_document, make_form_error, require_unchanged
 from dwd.api.console.page import Arguments, Done, Page, Values, View
 from dwd.api.console.pages.bucket_rules import FORMS, remove_entry, summarize_document
 from dwd.api.console.pages.buckets import find_bucket
@@ -80,7 +80,7 @@ async def _set_policy(view: View, form: Arguments) -> Done:
 async def _delete_bucket(view: View, form: Arguments) -> Done:
     name = view.arguments["bucket"]
     if form["name"].strip() != name:
-        raise reject("the name does not match", f"type {name} to delete this bucket")
+        raise make_form_error("the name does not match", f"type {name} to delete this bucket")
     await view.call("Admin/DeleteBucket", name=name)
     return Done(message=f"Deleted bucket {name}.", go_to=url("buckets"))
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 from dwd.api.console.formats import url, with_query
-from dwd.api.console.forms.fields import reject
+from dwd.api.console.forms.fields import make_form_error
 from dwd.api.console.page import Arguments, Done, Page, Part, Section, Transfer, TransferRoute, Values, View
-from dwd.api.console.pages.lists import ROWS, if_there
+from dwd.api.console.pages.lists import ROWS, ignore_not_found
 from dwd.api.console.pages.selection import SELECTED_MAX, delete_selected, encode_selection
 from dwd.api.console.rpc.api import Fields
 from dwd.api.s3.exchange import Reply
@@ -100,7 +100,7 @@ async def _create_folder(view: View, form: Arguments) -> Done:
     """Stores an empty object whose key ends with a slash, as S3's console does."""
     name = form["name"].removesuffix("/")
     if any(part.strip() in {"", ".", ".."} for part in name.split("/")):
-        raise reject("a folder's name cannot be blank, '.' or '..'", "enter a name such as reports")
+        raise make_form_error("a folder's name cannot be blank, '.' or '..'", "enter a name such as reports")
     key = f"{_get_folder(view.arguments['prefix'])}{name}/"
 
     async def requests() -> AsyncIterator[Fields]:
@@ -121,7 +121,7 @@ async def _upload(transfer: Transfer) -> Reply:
     view, arguments = transfer.view, transfer.view.arguments
     place = {"bucket": arguments["bucket"], "key": arguments["key"]}
     # The shard checks this again when it stores. Asking first saves sending a large file in vain.
-    if not arguments["replace"] and await if_there(view.call("Admin/StatObject", **place)):
+    if not arguments["replace"] and await ignore_not_found(view.call("Admin/StatObject", **place)):
         raise Conflict(
             "objects.precondition_failed",
             "an object with this key already exists",

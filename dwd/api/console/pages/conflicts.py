@@ -8,7 +8,7 @@ from typing import Any
 from dwd.api.console.formats import url, with_query
 from dwd.api.console.page import Arguments, Done, Page, Part, Section, Transfer, TransferRoute, Values, View
 from dwd.api.console.pages.downloads import download
-from dwd.api.console.pages.lists import ROWS, if_there
+from dwd.api.console.pages.lists import ROWS, ignore_not_found
 from dwd.api.s3.exchange import Reply
 
 DECISIONS = 10
@@ -23,7 +23,7 @@ _KEPT = {
 
 
 async def _load_inbox(view: View) -> Values:
-    counts = await if_there(view.look("Conflicts/CountConflicts"))
+    counts = await ignore_not_found(view.look("Conflicts/CountConflicts"))
     fullest = sorted(counts.buckets if counts else (), key=lambda count: (-count.open, count.bucket))
     values = {"federated": counts is not None, "buckets": fullest[:ROWS], "page": None, "decisions": (), "later": ""}
     bucket = view.arguments["bucket"] or next((count.bucket for count in fullest), "")
@@ -43,10 +43,10 @@ async def _load_conflict(view: View) -> Values:
     """Loads a conflict once, without polling. A decision applies to the versions shown, and fails if they change."""
     conflict = await view.look("Conflicts/ShowConflict", **_get_conflict_fields(view))
     strategy = await view.look("Conflicts/GetConflictStrategy", bucket=view.arguments["bucket"])
-    return {"found": conflict, "hook": strategy.hook, "lines": compared(conflict.current, conflict.loser)}
+    return {"found": conflict, "hook": strategy.hook, "lines": diff_previews(conflict.current, conflict.loser)}
 
 
-def compared(current: Any, conflicting: Any) -> list[tuple[str, str]]:
+def diff_previews(current: Any, conflicting: Any) -> list[tuple[str, str]]:
     """Diffs the previews of two text versions. Lines are marked "-" (current), "+" (conflicting) or " "."""
     texts = [side.preview.decode(errors="replace") for side in (current, conflicting)]
     # The last character of a preview may be cut in two.

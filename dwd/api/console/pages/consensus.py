@@ -8,7 +8,7 @@ from typing import Any
 from dwd.api.console.page import Page, Part, Section, Values, View
 from dwd.api.console.pages.lists import ROWS, paginate
 from dwd.base.errors import NotFound
-from dwd.base.units import natural
+from dwd.base.units import natural_sort_key
 
 AWAY = frozenset({"missing", "failed", "quarantined", "unreachable"})
 
@@ -26,7 +26,8 @@ async def _load_groups(view: View) -> Values:
     troubled = {group.group for group in raft.groups if _is_troubled(group)}
     ordered = sorted(raft.groups, key=lambda group: (bool(group.leader), group.group not in troubled, group.group))
     nodes = sorted(
-        raft.nodes, key=lambda node: (node.state == "up", not (node.clock_off or node.disk_slow), natural(node.name))
+        raft.nodes,
+        key=lambda node: (node.state == "up", not (node.clock_off or node.disk_slow), natural_sort_key(node.name)),
     )
     return {
         "raft": raft,
@@ -47,7 +48,8 @@ async def _members(view: View) -> Values:
         )
     group, names = raft.groups[0], _map_node_names(raft)
     members = sorted(
-        group.members, key=lambda member: (member.role == "learner", natural(names.get(member.node, member.node)))
+        group.members,
+        key=lambda member: (member.role == "learner", natural_sort_key(names.get(member.node, member.node))),
     )
     return {"group": group, "names": names, "shown": paginate(view, members)}
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, View
 from dwd.api.console.pages.lists import ROWS
 from dwd.api.console.pages.trends import trend
-from dwd.base.units import counted, natural
+from dwd.base.units import counted, natural_sort_key
 
 REPAIRS = 20
 
@@ -16,7 +16,7 @@ async def _load_status(view: View) -> Values:
 
 async def _load_work(view: View) -> Values:
     heal = await view.look("Healing/HealStatus")
-    nodes = sorted(heal.nodes, key=lambda node: (node.state == "up", -node.queued, natural(node.name)))
+    nodes = sorted(heal.nodes, key=lambda node: (node.state == "up", -node.queued, natural_sort_key(node.name)))
     devices = sorted(heal.devices, key=lambda device: (-device.in_bytes - device.out_bytes, device.device))
     return {
         "heal": heal,

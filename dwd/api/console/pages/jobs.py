@@ -34,14 +34,14 @@ async def _load_history(view: View) -> Values:
     return {"rows": listing.events[::-1]}
 
 
-async def steer(view: View, form: Arguments) -> Done:
+async def change_job_state(view: View, form: Arguments) -> Done:
     """Pauses, resumes or cancels the job of the page, as the name of the action says."""
     action = form["action"]
     job = await view.call("Jobs/SetJob", job=view.arguments["job"], action=f"JOB_ACTION_{action.upper()}")
     return Done(message=f"Job {job.job} {f'is {job.state}' if job.over else _OUTCOMES[action]}.")
 
 
-STEERING = dict.fromkeys(_OUTCOMES, steer)
+STEERING = dict.fromkeys(_OUTCOMES, change_job_state)
 
 
 def _build_job_request(view: View) -> dict[str, object]:

@@ -36,7 +36,7 @@ def paginate(view: View, rows: Sequence[Any], *kept: str) -> ListPage:
     )
 
 
-async def if_there(looking: Awaitable[Any]) -> Any:
+async def ignore_not_found(looking: Awaitable[Any]) -> Any:
     """Awaits a call, and returns None if it raises NotFound."""
     try:
         return await looking

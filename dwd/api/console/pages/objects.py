@@ -7,7 +7,7 @@ import json
 from dwd.api.console.formats import with_query
 from dwd.api.console.page import Arguments, Done, Page, Part, Transfer, TransferRoute, Values, View
 from dwd.api.console.pages.downloads import download
-from dwd.api.console.pages.lists import ROWS, if_there
+from dwd.api.console.pages.lists import ROWS, ignore_not_found
 from dwd.api.s3.exchange import Reply
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import format_time
@@ -27,7 +27,7 @@ async def _load_page(view: View) -> Values:
 
 
 async def _facts(view: View) -> Values:
-    return {"found": await if_there(view.look("Admin/StatObject", **_place(view)))}
+    return {"found": await ignore_not_found(view.look("Admin/StatObject", **_place(view)))}
 
 
 async def _load_versions(view: View) -> Values:

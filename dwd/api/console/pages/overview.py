@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from dwd.api.console.graph import Graph, Line
-from dwd.api.console.history import SPANS, chosen_span, recorded
+from dwd.api.console.history import SPANS, chosen_span, query_history
 from dwd.api.console.options import ROOT
 from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, View
 from dwd.base.errors import DwError
@@ -61,7 +61,9 @@ async def _try_read(view: View, method: str, **fields: object) -> Any:
 
 
 async def _load_figures(view: View) -> Values:
-    status, now = await asyncio.gather(view.look("Admin/ClusterStatus"), recorded(view, (_REQUESTS, _FAILED, _P99), 0))
+    status, now = await asyncio.gather(
+        view.look("Admin/ClusterStatus"), query_history(view, (_REQUESTS, _FAILED, _P99), 0)
+    )
     requests, failed, p99 = (now.values(query)[-1] for query in range(3))
     return {
         "status": status,
@@ -74,7 +76,7 @@ async def _load_figures(view: View) -> Values:
 
 async def _load_traffic(view: View) -> Values:
     queries = _REQUESTS, _REFUSED, _FAILED, _P50, _P99, _RECEIVED, _SENT
-    past = await recorded(view, queries, SPANS[chosen_span(view)])
+    past = await query_history(view, queries, SPANS[chosen_span(view)])
     totals, refused, failed, p50, p99, received, sent = map(past.values, range(len(queries)))
     requests = (
         Line(label="all", values=totals),
@@ -99,7 +101,7 @@ def _fill_zeros(errors: Sequence[float | None], totals: Sequence[float | None]) 
 async def _load_capacity(view: View) -> Values:
     """Loads the capacity and its forecast. Trends are computed per node, so an outage does not distort them."""
     status, past = await asyncio.gather(
-        view.look("Admin/ClusterStatus"), recorded(view, (_AVAILABLE,), TREND_SECONDS, HOUR_SECONDS)
+        view.look("Admin/ClusterStatus"), query_history(view, (_AVAILABLE,), TREND_SECONDS, HOUR_SECONDS)
     )
     serving = [device for device in status.devices if device.state not in {"lost", "retired"}]
     devices = [device for device in serving if device.total_bytes]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.api.console.page import Page, Part, Section, Values, View
-from dwd.base.units import natural
+from dwd.base.units import natural_sort_key
 
 
 async def _load_blocks(view: View) -> Values:
@@ -16,7 +16,7 @@ async def _load_blocks(view: View) -> Values:
     # Missing fragments have no node, and come last.
     return {
         "found": placement,
-        "nodes": sorted(holders, key=lambda holder: (not holder[1], holder[0], natural(holder[1]))),
+        "nodes": sorted(holders, key=lambda holder: (not holder[1], holder[0], natural_sort_key(holder[1]))),
     }
 
 

@@ -3,22 +3,22 @@
 from __future__ import annotations
 
 from dwd.api.console.page import Page, Part, Section, Values, View
-from dwd.api.console.pages.lists import if_there
+from dwd.api.console.pages.lists import ignore_not_found
 from dwd.api.console.pages.trends import trend
 
 FAILOVERS = 10
 
 
 async def _load_health(view: View) -> Values:
-    return {"found": await if_there(view.look("Failovers/ShowRegionHealth"))}
+    return {"found": await ignore_not_found(view.look("Failovers/ShowRegionHealth"))}
 
 
 async def _load_readiness(view: View) -> Values:
-    return {"report": await if_there(view.look("Failovers/ShowReadiness"))}
+    return {"report": await ignore_not_found(view.look("Failovers/ShowReadiness"))}
 
 
 async def _links(view: View) -> Values:
-    return {"found": await if_there(view.look("Geo/GeoStatus"))}
+    return {"found": await ignore_not_found(view.look("Geo/GeoStatus"))}
 
 
 async def _load_failovers(view: View) -> Values:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 
 from dwd.api.console.formats import with_query
-from dwd.api.console.forms.fields import reject
+from dwd.api.console.forms.fields import make_form_error
 from dwd.api.console.page import Arguments, Done, View
 from dwd.base.errors import Conflict, DwError
 from dwd.base.units import counted
@@ -25,7 +25,7 @@ def _decode_selection(value: str) -> dict[str, str]:
     try:
         key, version, etag = (urlsafe_b64decode(part).decode() for part in value.split("."))
     except ValueError:
-        raise reject("the selection is invalid", "reload the page") from None
+        raise make_form_error("the selection is invalid", "reload the page") from None
     return {"key": key, "version": version, "seen_etag": etag}
 
 
@@ -38,7 +38,7 @@ async def delete_selected(view: View, form: Arguments) -> Done:
     bucket = query.pop("bucket")
     selected = [_decode_selection(value) for name, value in form.items() if name.startswith("selected.")]
     if not 0 < len(selected) <= SELECTED_MAX:
-        raise reject(f"{len(selected)} objects are selected", f"select 1 to {SELECTED_MAX}")
+        raise make_form_error(f"{len(selected)} objects are selected", f"select 1 to {SELECTED_MAX}")
     configuration = await view.call("BucketConfiguration/GetBucketConfiguration", bucket=bucket)
     if configuration.versioning != form["versioning"]:  # the confirmation said whether the data can be restored
         raise Conflict("meta.document_changed", "the bucket's versioning has changed", hint="reload the page")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dwd.api.console.page import Page, Part, Section, Values, View
 from dwd.api.console.pages.lists import ROWS, paginate
-from dwd.base.units import natural
+from dwd.base.units import natural_sort_key
 
 VERSIONS = 20
 SCOPES = ("node", "bucket", "region")
@@ -28,7 +28,7 @@ async def _load_explanation(view: View) -> Values:
     explanation = await view.look(
         "ClusterSettings/ExplainSetting", **{name: arguments[name] for name in ("name", *SCOPES)}
     )
-    nodes = sorted(explanation.nodes, key=lambda status: (status.state == "current", natural(status.node)))
+    nodes = sorted(explanation.nodes, key=lambda status: (status.state == "current", natural_sort_key(status.node)))
     return {"found": explanation, "nodes": nodes[:ROWS], "own": explanation.own_values[:ROWS]}
 
 

@@ -51,7 +51,7 @@ def loss_of(cost: Any) -> Loss:
     return Loss(rank=0, tone="good", text=f"safe, {spare} to spare")
 
 
-def nested(domains: Iterable[Any]) -> list[Domain]:
+def build_domain_tree(domains: Iterable[Any]) -> list[Domain]:
     """Links a depth-first list of domains into a tree, and returns all of them. The first is the region."""
     all_domains: list[Domain] = []
     path: list[Domain] = []
@@ -67,7 +67,7 @@ def nested(domains: Iterable[Any]) -> list[Domain]:
 async def _load_domains(view: View) -> Values:
     status = await view.look("Admin/ClusterStatus")
     tree = await view.look("Topology/ShowTree", down_to="device" if len(status.devices) <= DEVICES_MAX else "node")
-    domains = nested(tree.domains)
+    domains = build_domain_tree(tree.domains)
     worst = {}
     for level in LEVELS:
         if live := [

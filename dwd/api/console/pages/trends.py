@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.api.console.graph import Graph, Line, Unit
-from dwd.api.console.history import SPANS, chosen_span, recorded
+from dwd.api.console.history import SPANS, chosen_span, query_history
 from dwd.api.console.page import Part, Values, View
 
 LINES_MAX = 6
@@ -17,7 +17,9 @@ def trend(metric: str, *, by: str, combine: str, unit: Unit) -> Part:
 
     async def load(view: View) -> Values:
         span = chosen_span(view)
-        past = await recorded(view, [{"metric": metric, "read": "max", "by": [by], "combine": combine}], SPANS[span])
+        past = await query_history(
+            view, [{"metric": metric, "read": "max", "by": [by], "combine": combine}], SPANS[span]
+        )
         highest = sorted(past.series(0).items(), key=lambda series: -max(value or 0 for value in series[1]))
         lines = [Line(label=label, values=values) for label, values in sorted(highest[:LINES_MAX])]
         return {"graph": Graph(unix_ms=past.unix_ms, lines=lines, unit=unit), "spans": SPANS, "span": span}

@@ -38,7 +38,7 @@ class Api:
         self._clock = clock
         self._shared: dict[tuple[Role, str, bytes], _Shared] = {}
 
-    def during(self, origin: Request) -> Api:
+    def bind_request(self, origin: Request) -> Api:
         """Returns a copy of this API whose calls are recorded as parts of the HTTP request `origin`."""
         bound = copy(self)
         bound.origin = origin

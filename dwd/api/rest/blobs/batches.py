@@ -70,7 +70,7 @@ class Deleted(Document):
     failed: list[Failure]
 
 
-async def windows(
+async def map_in_windows(
     keys: Sequence[str], size: int, work: Callable[[str], Coroutine[Any, Any, Result]]
 ) -> AsyncGenerator[list[Result], None]:
     """Runs `work` on `size` keys at a time, and yields each window's results in key order."""
@@ -106,7 +106,7 @@ GET = Operation(
 async def handle_get(exchange: Exchange) -> Reply:
     """Answers with a line for each blob, in the order of the keys."""
     bucket = exchange.head.bucket
-    exchange.require_reach(Need.READ, bucket)
+    exchange.require_bucket_scope(Need.READ, bucket)
     keys = (await exchange.document(Keys, BODY_BYTES_MAX)).keys
     # Read permission is checked separately for each key.
     await exchange.objects.bucket(exchange.caller, bucket, action=None, deadline=exchange.deadline())
@@ -137,14 +137,14 @@ DELETE = Operation(
 async def handle_delete(exchange: Exchange) -> Reply:
     """Deletes up to a thousand blobs. Each succeeds or fails by itself."""
     bucket, idempotency_key = exchange.head.bucket, exchange.idempotency_key()
-    exchange.require_reach(Need.WRITE, bucket)
+    exchange.require_bucket_scope(Need.WRITE, bucket)
     keys = (await exchange.document(Keys, BODY_BYTES_MAX)).keys
     # Delete permission is checked separately for each key.
     await exchange.objects.bucket(exchange.caller, bucket, action=None, deadline=exchange.deadline())
 
     async def delete(key: str) -> str | Failure:
         try:
-            async with exchange.part(Effect.DELETE, key):
+            async with exchange.authorize_batch_item(Effect.DELETE, key):
                 exchange.require(Need.WRITE, bucket, key)
                 KEY.check(key)
                 await exchange.objects.delete(
@@ -154,7 +154,7 @@ async def handle_delete(exchange: Exchange) -> Reply:
             return failure(exchange, key, error)
         return key
 
-    outcomes = [result async for window in windows(keys, DELETES_AT_ONCE, delete) for result in window]
+    outcomes = [result async for window in map_in_windows(keys, DELETES_AT_ONCE, delete) for result in window]
     document = Deleted(
         deleted=[outcome for outcome in outcomes if isinstance(outcome, str)],
         failed=[outcome for outcome in outcomes if isinstance(outcome, Failure)],
@@ -168,9 +168,9 @@ async def _stream_lines(exchange: Exchange, bucket: str, keys: list[str]) -> Asy
     A window holds its memory budget until the client has received it. A slow client's budget is lent to others.
     """
     budget = exchange.context.filling
-    async with aclosing(windows(keys, GETS_AT_ONCE, lambda key: _read(exchange, bucket, key))) as reading:
+    async with aclosing(map_in_windows(keys, GETS_AT_ONCE, lambda key: _read(exchange, bucket, key))) as reading:
         for start in range(0, len(keys), GETS_AT_ONCE):
-            async with budget.holding(
+            async with budget.hold(
                 WINDOW_BYTES, deadline=exchange.deadline(), line=exchange.request_id, lend_after=LEND_SECONDS
             ):
                 piece = b"".join([encode(result.model_dump()) + b"\n" for result in await anext(reading)])
@@ -182,7 +182,7 @@ async def _stream_lines(exchange: Exchange, bucket: str, keys: list[str]) -> Asy
 
 async def _read(exchange: Exchange, bucket: str, key: str) -> WholeBlob | Failure:
     try:
-        async with exchange.part(Effect.READ, key):
+        async with exchange.authorize_batch_item(Effect.READ, key):
             exchange.require(Need.READ, bucket, key)
             KEY.check(key)
             reader = await exchange.objects.open(exchange.caller, bucket, key, deadline=exchange.deadline())

@@ -15,7 +15,7 @@ from dwd.api.rest.exchange import Exchange, json_reply
 from dwd.api.s3.exchange import Reply
 from dwd.base.errors import AlreadyExists
 from dwd.base.limits import LIST_PAGE_MAX
-from dwd.objects.access.token_scopes import Need, reaches, roles_for
+from dwd.objects.access.token_scopes import Need, covers_bucket, roles_for
 from dwd.objects.s3protocol.dates import iso_date
 from dwd.objects.values import BucketInfo
 
@@ -94,7 +94,7 @@ async def handle_list(exchange: Exchange) -> Reply:
     visible = [
         info
         for info in await exchange.objects.buckets(exchange.caller, deadline=exchange.deadline())
-        if info.name > query.after and reaches(exchange.bearer.scopes, info.name)
+        if info.name > query.after and covers_bucket(exchange.bearer.scopes, info.name)
     ]
     page = visible[: query.limit]
     document = BucketPage(

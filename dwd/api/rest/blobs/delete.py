@@ -6,7 +6,7 @@ from dwd.api.rest.blobs.metadata import BLOB_PATH, BUCKET, IDEMPOTENCY_KEY, IF_M
 from dwd.api.rest.core.operations import BLOBS, Answer, Operation
 from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Exchange
-from dwd.api.s3.core.conditions import write_precondition
+from dwd.api.s3.core.conditions import parse_write_condition
 from dwd.api.s3.exchange import Reply
 from dwd.base.errors import InvalidArgument
 from dwd.objects.access.token_scopes import Need, roles_for
@@ -36,7 +36,7 @@ async def handle(exchange: Exchange) -> Reply:
     head = exchange.head
     exchange.require(Need.WRITE, head.bucket, head.key)
     version, idempotency_key = head.query.get("version", ""), exchange.idempotency_key()
-    precondition = write_precondition(head.headers)
+    precondition = parse_write_condition(head.headers)
     if not version:
         deletion = await exchange.objects.delete(
             exchange.caller,

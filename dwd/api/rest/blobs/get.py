@@ -99,6 +99,6 @@ async def handle_head(exchange: Exchange) -> Reply:
     info = await exchange.objects.head(
         exchange.caller, head.bucket, head.key, version=head.query.get("version", ""), deadline=exchange.deadline()
     )
-    if read_conditions(head.headers).judge(info) is ReadResult.NOT_MODIFIED:
+    if read_conditions(head.headers).evaluate(info) is ReadResult.NOT_MODIFIED:
         return not_modified(info)
     return Reply(headers=blob_headers(info), length=info.size)

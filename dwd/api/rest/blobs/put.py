@@ -20,7 +20,7 @@ from dwd.api.rest.core.models import json_content, schemas_of
 from dwd.api.rest.core.operations import BLOBS, BYTES, OCTETS, Answer, Content, Location, Operation, Parameter
 from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Exchange, json_reply
-from dwd.api.s3.core.conditions import write_precondition
+from dwd.api.s3.core.conditions import parse_write_condition
 from dwd.api.s3.exchange import Reply
 from dwd.objects.access.token_scopes import Need, roles_for
 
@@ -71,7 +71,7 @@ async def handle(exchange: Exchange) -> Reply:
         head.key,
         body,
         headers=stored_headers(head.headers),
-        precondition=write_precondition(head.headers),
+        precondition=parse_write_condition(head.headers),
         idempotency_key=idempotency_key,
         deadline=exchange.deadline(body.bytes_max),
     )

@@ -37,7 +37,7 @@ def describe(operations: Iterable[Operation], version: str, tags: Mapping[str, s
     schemas: dict[str, Schema] = schemas_of(Problem)
     used = set[str]()
     for operation in operations:
-        paths.setdefault(operation.path.shown, {})[operation.method.lower()] = _describe_operation(operation)
+        paths.setdefault(operation.path.openapi_path, {})[operation.method.lower()] = _describe_operation(operation)
         schemas |= operation.schemas
         used.add(operation.tag)
     return {

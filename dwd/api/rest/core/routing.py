@@ -48,7 +48,7 @@ class Template:
         return re.compile(pattern + re.escape(text[position:]), re.DOTALL)
 
     @property
-    def shown(self) -> str:
+    def openapi_path(self) -> str:
         """The template in OpenAPI syntax."""
         return _VARIABLE.sub(r"{\1}", self.text)
 
@@ -72,9 +72,9 @@ class Router(Generic[T]):
         self._routes: dict[str, list[Route[T]]] = {}
         known = set[tuple[str, str]]()
         for route in routes:
-            if (route.method, route.template.shown) in known:
-                raise InvariantViolation(f"two routes for {route.method} {route.template.shown}")
-            known.add((route.method, route.template.shown))
+            if (route.method, route.template.openapi_path) in known:
+                raise InvariantViolation(f"two routes for {route.method} {route.template.openapi_path}")
+            known.add((route.method, route.template.openapi_path))
             self._routes.setdefault(_extract_route_key(route.template.text), []).append(route)
 
     def find(self, method: str, path: str) -> tuple[T, dict[str, str]]:

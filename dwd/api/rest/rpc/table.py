@@ -18,9 +18,9 @@ from google.protobuf import json_format, message_factory
 from google.protobuf.descriptor import FieldDescriptor, MethodDescriptor
 from google.protobuf.message import Message
 
-from dwd.api.admin.rpc.handlers import implementation
+from dwd.api.admin.rpc.handlers import resolve_method
 from dwd.api.admin.rpc.invoker import AdminInvoker
-from dwd.api.admin.rpc.middleware.calls import describe, effect_of
+from dwd.api.admin.rpc.middleware.calls import effect_of, populate_request
 from dwd.api.admin.tokens import operator_role
 from dwd.api.plugins.access import PREFIX, role_name
 from dwd.api.plugins.registry import METHODS, SERVICES, service_descriptor
@@ -36,11 +36,11 @@ from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.units import KIB
 from dwd.base.validation.json_read import Json
 from dwd.base.work import Work
-from dwd.net.middleware.current import serving
-from dwd.net.rpc.guard import calling
+from dwd.net.middleware.current import bind_request
+from dwd.net.rpc.guard import bind_caller
 from dwd.objects.core.content_validator import DOCUMENT_BYTES_MAX
 from dwd.runtime.files import Buffer
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 _WORDS = re.compile(r"[A-Z][a-z]*")
 ITEMS_A_PIECE = 50
@@ -79,7 +79,7 @@ def admin_tags() -> dict[str, str]:
     return {service.name.lower(): comment(service.file.name) for service in services}
 
 
-def encoded(message: Message) -> Work[bytes]:
+def encode_json_message(message: Message) -> Work[bytes]:
     """Encodes the message as JSON in the format of `dwd.base.documents`, yielding periodically in long lists."""
     fields = []
     for field in message.DESCRIPTOR.fields:
@@ -215,17 +215,17 @@ def _make_handler(method: MethodDescriptor, invoker: AdminInvoker) -> Handler:
             await invoker.authorize(exchange.request, role, lambda: request)  # a refusal comes first
             raise
         await invoker.authorize(exchange.request, role, lambda: request)
-        behaviour = await implementation(invoker.servicers, _get_short_name(method))
-        describe(exchange.request, request)
+        behaviour = await resolve_method(invoker.servicers, _get_short_name(method))
+        populate_request(exchange.request, request)
         await exchange.context.middleware.admit(exchange.request)
         if method.server_streaming:
             lines = _stream_lines(exchange, behaviour(request, None))
-            with serving(exchange.context.middleware, exchange.request):
+            with bind_request(exchange.context.middleware, exchange.request):
                 await anext(lines)
             return Reply(headers={"Content-Type": JSON_LINES}, stream=lines)
-        with calling(exchange.bearer.peer), serving(exchange.context.middleware, exchange.request):
+        with bind_caller(exchange.bearer.peer), bind_request(exchange.context.middleware, exchange.request):
             answer = await behaviour(request, None)
-        return Reply(headers={"Content-Type": JSON}, body=await in_turns(encoded(answer)))
+        return Reply(headers={"Content-Type": JSON}, body=await run_in_steps(encode_json_message(answer)))
 
     return handle
 
@@ -236,14 +236,14 @@ async def _stream_lines(exchange: Exchange, answers: AsyncGenerator[Message, Non
     An error before the first response is raised. A later DwError becomes the last line.
     """
     begun = False
-    with calling(exchange.bearer.peer):
+    with bind_caller(exchange.bearer.peer):
         async with aclosing(answers):
             try:
                 async for answer in answers:
                     if not begun:
                         begun = True
                         yield b""
-                    yield b'{"result":' + await in_turns(encoded(answer)) + b"}\n"
+                    yield b'{"result":' + await run_in_steps(encode_json_message(answer)) + b"}\n"
             except DwError as error:
                 if not begun:
                     raise

@@ -18,7 +18,7 @@ from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.work import Work
 from dwd.objects.s3protocol.signing import ALGORITHM
-from dwd.objects.s3protocol.xml_read import children, malformed, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import children, malformed_xml, parse_document, text_of
 from dwd.objects.s3protocol.xml_write import document, element
 
 KIND = "logging"
@@ -112,7 +112,7 @@ def operation_name(head: RequestHead, operation: Operation) -> str:
     return f"REST.{head.method}.{_RESOURCES.get(resource) or resource.upper().replace('-', '_')}"
 
 
-def line(one: Access) -> bytes:
+def format_access_line(one: Access) -> bytes:
     """Formats a log line with its newline, but without the leading bucket owner. Unknown fields are "-"."""
     timestamp = datetime.fromtimestamp(one.unix_ms / 1_000, UTC).strftime("[%d/%b/%Y:%H:%M:%S +0000]")
     fields = [
@@ -169,7 +169,7 @@ def read_target(data: bytes) -> Work[LogTarget | None]:
         return None
     bucket, prefix = text_of(enabled[0], "TargetBucket"), text_of(enabled[0], "TargetPrefix")
     if not bucket or prefix is None:
-        raise malformed("LoggingEnabled requires TargetBucket and TargetPrefix")
+        raise malformed_xml("LoggingEnabled requires TargetBucket and TargetPrefix")
     if children(enabled[0], "TargetGrants"):
         raise InvalidArgument("s3.not_implemented", "TargetGrants is not supported", parameter="TargetGrants")
     formats = children(enabled[0], "TargetObjectKeyFormat")

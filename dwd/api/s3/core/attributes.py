@@ -13,7 +13,7 @@ from dwd.api.s3.core.storage_classes import class_element
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.work import Work
-from dwd.objects.s3protocol.xml_write import document, element, rows
+from dwd.objects.s3protocol.xml_write import collect_rows, document, element
 from dwd.objects.values import Attributes
 
 _WANTED = "x-amz-object-attributes"
@@ -48,7 +48,7 @@ def attributes_document(query: AttributesQuery, found: Attributes) -> Work[bytes
     if "Checksum" in query.wanted and info.checksum is not None:
         content.append(f"<Checksum>{checksum_elements(info.checksum, with_type=True)}</Checksum>")
     if "ObjectParts" in query.wanted and info.part_count:
-        parts = yield from rows(
+        parts = yield from collect_rows(
             f"<Part>{element('PartNumber', part.number)}{element('Size', part.size)}"
             f"{checksum_elements(part.checksum)}</Part>"
             for part in found.parts

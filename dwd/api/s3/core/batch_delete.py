@@ -10,8 +10,8 @@ from collections.abc import Iterable
 from dwd.api.s3.core.conditions import parse_condition
 from dwd.base.frozen import frozen
 from dwd.base.work import Work
-from dwd.objects.s3protocol.xml_read import children, malformed, parse_document, text_of, texts_of
-from dwd.objects.s3protocol.xml_write import document, element, rows
+from dwd.objects.s3protocol.xml_read import children, malformed_xml, parse_document, text_of, texts_of
+from dwd.objects.s3protocol.xml_write import collect_rows, document, element
 from dwd.objects.values import Sighting
 
 KEYS_MAX = 1_000
@@ -54,12 +54,12 @@ def read_batch(data: bytes) -> Work[Batch]:
     tree = yield from parse_document(data, "Delete")
     objects = children(tree, "Object")
     if not 0 < len(objects) <= KEYS_MAX:
-        raise malformed(f"the request must contain 1 to {KEYS_MAX} Object elements")
+        raise malformed_xml(f"the request must contain 1 to {KEYS_MAX} Object elements")
     items = []
     for entry in objects:
         key = text_of(entry, "Key")
         if not key:
-            raise malformed("an Object has no Key")
+            raise malformed_xml("an Object has no Key")
         fields = texts_of(entry)
         etag, version = fields.get("ETag", "").strip().strip('"'), fields.get("VersionId", "")
         modified, size = fields.get("LastModifiedTime"), fields.get("Size")
@@ -72,7 +72,7 @@ def read_batch(data: bytes) -> Work[Batch]:
 
 def batch_document(outcomes: Iterable[Outcome], *, quiet: bool) -> Work[bytes]:
     """Renders a DeleteResult in request order."""
-    content = yield from rows(_render_outcome(outcome) for outcome in outcomes if outcome.code or not quiet)
+    content = yield from collect_rows(_render_outcome(outcome) for outcome in outcomes if outcome.code or not quiet)
     return document("DeleteResult", *content)
 
 

@@ -12,7 +12,7 @@ from dwd.base.units import KIB
 from dwd.base.work import Work
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.public import BLOCK_NAMES, PublicAccessBlock
-from dwd.objects.s3protocol.xml_read import children, malformed, parse_document, text_of, texts_of
+from dwd.objects.s3protocol.xml_read import children, malformed_xml, parse_document, text_of, texts_of
 from dwd.objects.s3protocol.xml_write import document, element
 
 DOCUMENT_BYTES_MAX = 16 * KIB
@@ -25,11 +25,13 @@ def read_ownership(data: bytes) -> Work[Ownership]:
     tree = yield from parse_document(data, "OwnershipControls")
     rules = children(tree, "Rule")
     if len(rules) != 1:
-        raise malformed("exactly one Rule is required")
+        raise malformed_xml("exactly one Rule is required")
     try:
         return Ownership((text_of(rules[0], "ObjectOwnership") or "").strip())
     except ValueError:
-        raise malformed("ObjectOwnership must be BucketOwnerEnforced, BucketOwnerPreferred or ObjectWriter") from None
+        raise malformed_xml(
+            "ObjectOwnership must be BucketOwnerEnforced, BucketOwnerPreferred or ObjectWriter"
+        ) from None
 
 
 def ownership_of_headers(headers: Mapping[str, str]) -> Ownership | None:
@@ -54,7 +56,7 @@ def read_public_access_block(data: bytes) -> Work[PublicAccessBlock]:
     tree = yield from parse_document(data, "PublicAccessBlockConfiguration")
     flags = {name: _BOOLEANS.get(text) for name, text in texts_of(tree).items()}
     if not flags.keys() <= BLOCK_NAMES.keys() or None in flags.values():
-        raise malformed(f"only {', '.join(BLOCK_NAMES)} are allowed, each true or false")
+        raise malformed_xml(f"only {', '.join(BLOCK_NAMES)} are allowed, each true or false")
     return PublicAccessBlock(**{BLOCK_NAMES[name]: bool(value) for name, value in flags.items()})
 
 

@@ -36,7 +36,7 @@ class ReadConditions:
     modified_since: int | None = None
     unmodified_since: int | None = None
 
-    def judge(self, info: ObjectInfo) -> ReadResult:
+    def evaluate(self, info: ObjectInfo) -> ReadResult:
         """Evaluates the conditions against the object. Raises Conflict objects.precondition_failed."""
         modified = info.modified_unix_ms // 1_000
         if self.if_match:
@@ -71,7 +71,7 @@ def read_conditions(headers: Mapping[str, str]) -> ReadConditions:
     )
 
 
-def write_precondition(headers: Mapping[str, str]) -> Precondition:
+def parse_write_condition(headers: Mapping[str, str]) -> Precondition:
     """Parses If-Match or If-None-Match for a PUT, CompleteMultipartUpload or DELETE.
 
     AWS itself accepts only * for If-None-Match. Raises InvalidArgument s3.not_implemented if both are present, or for a
@@ -89,7 +89,7 @@ def write_precondition(headers: Mapping[str, str]) -> Precondition:
     return Precondition(if_match=parse_etags(match or ""), if_none_match=parse_etags(none_match or ""))
 
 
-def delete_condition(headers: Mapping[str, str], *, version: str) -> Sighting | None:
+def parse_delete_condition(headers: Mapping[str, str], *, version: str) -> Sighting | None:
     """Parses a DELETE's conditions on size, modification time, or a specific version's ETag.
 
     Returns None if there are none, even with If-Match on the object. Raises InvalidArgument s3.invalid_argument.

@@ -16,7 +16,7 @@ from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.base.work import Work
-from dwd.objects.s3protocol.xml_read import Element, children, malformed, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import Element, children, malformed_xml, parse_document, text_of
 from dwd.objects.s3protocol.xml_write import document, element
 
 RULES_MAX = 100
@@ -42,14 +42,14 @@ def read_rules(data: bytes) -> Work[tuple[CorsRule, ...]]:
     tree = yield from parse_document(data, "CORSConfiguration")
     rules = [_parse_rule(child) for child in children(tree, "CORSRule")]
     if not 0 < len(rules) <= RULES_MAX:
-        raise malformed(f"1 to {RULES_MAX} CORSRule elements are required")
+        raise malformed_xml(f"1 to {RULES_MAX} CORSRule elements are required")
     return tuple(rules)
 
 
 def _parse_rule(tree: Element) -> CorsRule:
     origins, methods = _read_texts(tree, "AllowedOrigin"), _read_texts(tree, "AllowedMethod")
     if not origins or not methods:
-        raise malformed("a CORSRule requires AllowedOrigin and AllowedMethod")
+        raise malformed_xml("a CORSRule requires AllowedOrigin and AllowedMethod")
     for method in methods:
         if method not in METHODS:
             raise InvalidArgument(
@@ -67,7 +67,7 @@ def _parse_rule(tree: Element) -> CorsRule:
     age = text_of(tree, "MaxAgeSeconds")
     seconds = None if age is None else parse_number(age)
     if age is not None and (seconds is None or seconds > MAX_AGE_SECONDS_MAX):
-        raise malformed("MaxAgeSeconds must be a number of seconds")
+        raise malformed_xml("MaxAgeSeconds must be a number of seconds")
     return CorsRule(
         rule_id=(text_of(tree, "ID") or "")[:255],
         origins=origins,
@@ -118,7 +118,7 @@ def _decode_rule(fields: dict[str, Any]) -> CorsRule:
     return CorsRule(**values)
 
 
-def allowing_headers(rules: Sequence[CorsRule], method: str, headers: Mapping[str, str]) -> dict[str, str] | None:
+def build_cors_headers(rules: Sequence[CorsRule], method: str, headers: Mapping[str, str]) -> dict[str, str] | None:
     """Returns the CORS response headers for a request with `headers`, or None if no rule allows it."""
     origin = headers.get("origin", "")
     header_list = headers.get("access-control-request-headers", "")

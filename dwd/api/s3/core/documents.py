@@ -54,7 +54,7 @@ def copy_result(name: str, etag: str, modified_unix_ms: int, checksum: Checksum 
     )
 
 
-def completed(location: str, info: ObjectInfo) -> bytes:
+def completion_document(location: str, info: ObjectInfo) -> bytes:
     return document(
         "CompleteMultipartUploadResult",
         element("Location", location),

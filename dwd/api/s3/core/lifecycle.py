@@ -12,7 +12,7 @@ import hashlib
 from collections.abc import Iterator
 from dataclasses import replace
 
-from dwd.api.s3.core.lifecycle_checks import check_rule, check_rules, invalid
+from dwd.api.s3.core.lifecycle_checks import argument_error, check_rule, check_rules
 from dwd.base.errors import InvalidArgument
 from dwd.base.numbers import parse_number
 from dwd.base.units import DAY_MS
@@ -21,7 +21,7 @@ from dwd.objects.core.lifecycle_actions import Due
 from dwd.objects.core.lifecycle_rules import Filter, Move, Rule, Rules, SmallObjects, Tag, When
 from dwd.objects.s3protocol.dates import http_date, iso_date, parse_iso_date
 from dwd.objects.s3protocol.encoding import encode
-from dwd.objects.s3protocol.xml_read import Element, children, malformed, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import Element, children, malformed_xml, parse_document, text_of
 from dwd.objects.s3protocol.xml_write import document, element
 
 SMALL_OBJECTS = "x-amz-transition-default-minimum-object-size"
@@ -51,7 +51,7 @@ def read_lifecycle(data: bytes) -> Work[tuple[Rule, ...]]:
     rules: list[Rule] = []
     for child in tree.children:
         if child.name != "Rule":
-            raise malformed("a LifecycleConfiguration can contain only Rule elements")
+            raise malformed_xml("a LifecycleConfiguration can contain only Rule elements")
         rules.append(_parse_rule(child, len(rules)))
         if not len(rules) % RULES_A_PIECE:
             yield
@@ -90,9 +90,9 @@ def _parse_rule(node: Element, position: int) -> Rule:
     names = {child.name for child in node.children}
     status, prefix, filters = text_of(node, "Status"), text_of(node, "Prefix"), children(node, "Filter")
     if not names <= _KNOWN or status not in _STATUS:
-        raise malformed("a Rule has an unknown element, or its Status is not Enabled or Disabled")
+        raise malformed_xml("a Rule has an unknown element, or its Status is not Enabled or Disabled")
     if len(filters) + (prefix is not None) != 1:
-        raise malformed("a Rule requires exactly one Filter or Prefix")
+        raise malformed_xml("a Rule requires exactly one Filter or Prefix")
     if not _ACTIONS & names:
         raise InvalidArgument("s3.invalid_request", "At least one action needs to be specified in a rule")
     expiration, noncurrent = _find_single(node, "Expiration"), _find_single(node, "NoncurrentVersionExpiration")
@@ -119,7 +119,7 @@ def _parse_rule(node: Element, position: int) -> Rule:
 def _reject_minio_options(rule: Element) -> None:
     for option in (part for action in rule.children for part in (action, *action.children)):
         if option.name in _MINIO_OPTIONS:
-            raise malformed(f"MinIO's {option.name} is not supported; expire versions with NoncurrentDays")
+            raise malformed_xml(f"MinIO's {option.name} is not supported; expire versions with NoncurrentDays")
 
 
 def _generate_id(rule: Rule, position: int) -> str:
@@ -136,12 +136,12 @@ def _parse_filter(node: Element) -> Filter:
         "ObjectSizeGreaterThan",
         "ObjectSizeLessThan",
     }:
-        raise malformed("a Filter has an unknown element")
+        raise malformed_xml("a Filter has an unknown element")
     prefixes = {item.text for item in children(flattened, "Prefix")}
     # Two prefixes can match the same key only if one starts with the other.
     longest = max(prefixes, key=len, default=None)
     if longest is not None and not all(longest.startswith(item) for item in prefixes):
-        raise malformed("a Filter can have only one Prefix")
+        raise malformed_xml("a Filter can have only one Prefix")
     return Filter(
         prefix=longest,
         tags=tuple(
@@ -157,7 +157,7 @@ def _parse_size(node: Element, name: str) -> int | None:
     text = text_of(node, name)
     size = None if text is None else parse_number(text.strip())
     if text is not None and size is None:
-        raise malformed(f"{name} is not a number")
+        raise malformed_xml(f"{name} is not a number")
     return size
 
 
@@ -165,7 +165,7 @@ def _parse_expiration(node: Element) -> When | None:
     """Parses an Expiration's time, or returns None if it concerns only expired delete markers."""
     names = {child.name for child in node.children}
     if len(names) != 1 or len(node.children) != 1 or not names <= {"Days", "Date", "ExpiredObjectDeleteMarker"}:
-        raise malformed("an Expiration requires one of Days, Date or ExpiredObjectDeleteMarker")
+        raise malformed_xml("an Expiration requires one of Days, Date or ExpiredObjectDeleteMarker")
     return None if "ExpiredObjectDeleteMarker" in names else _parse_time(node, lowest=1)
 
 
@@ -174,7 +174,7 @@ def _parse_marker_flag(node: Element) -> bool | None:
     if text is None:
         return None
     if text not in _FLAG:
-        raise malformed("ExpiredObjectDeleteMarker must be true or false")
+        raise malformed_xml("ExpiredObjectDeleteMarker must be true or false")
     return _FLAG[text]
 
 
@@ -200,7 +200,7 @@ def _parse_newer_versions(node: Element) -> int:
 def _parse_time(node: Element, *, lowest: int) -> When:
     date = text_of(node, "Date")
     if (date is None) == (text_of(node, "Days") is None):
-        raise malformed("either Days or Date is required")
+        raise malformed_xml("either Days or Date is required")
     return When(days=_parse_count(node, "Days", lowest=lowest)) if date is None else When(unix_ms=_parse_date_ms(date))
 
 
@@ -208,26 +208,26 @@ def _parse_count(node: Element, name: str, *, lowest: int) -> int:
     text = (text_of(node, name) or "").strip()
     number = parse_number(text.removeprefix("-"))
     if number is None or number > DAYS_MAX:
-        raise malformed(f"{name} is not a number or is too large")
+        raise malformed_xml(f"{name} is not a number or is too large")
     if number < lowest or text.startswith("-"):
         sign = "a positive" if lowest else "a nonnegative"
-        raise invalid(name, f"'{name}' for {node.name} action must be {sign} integer")
+        raise argument_error(name, f"'{name}' for {node.name} action must be {sign} integer")
     return number
 
 
 def _parse_date_ms(text: str) -> int:
     unix_ms = parse_iso_date(text)
     if unix_ms is None:
-        raise malformed("Date must be in ISO 8601 format")
+        raise malformed_xml("Date must be in ISO 8601 format")
     if unix_ms % DAY_MS:
-        raise invalid("Date", "'Date' must be at midnight GMT")
+        raise argument_error("Date", "'Date' must be at midnight GMT")
     return unix_ms
 
 
 def _find_single(node: Element, name: str) -> Element | None:
     matches = children(node, name)
     if len(matches) > 1:
-        raise malformed(f"a Rule can have only one {name}")
+        raise malformed_xml(f"a Rule can have only one {name}")
     return matches[0] if matches else None
 
 

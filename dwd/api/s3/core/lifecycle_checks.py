@@ -12,7 +12,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.work import Work
 from dwd.objects.core.lifecycle_actions import CHEAPER
 from dwd.objects.core.lifecycle_rules import Filter, Move, Rule, When
-from dwd.objects.s3protocol.xml_read import malformed
+from dwd.objects.s3protocol.xml_read import malformed_xml
 
 RULES_MAX = 1_000
 ID_CHARACTERS_MAX = 255
@@ -22,7 +22,7 @@ TAG_KEY_CHARACTERS_MAX = 128
 TAG_VALUE_CHARACTERS_MAX = 256
 
 
-def invalid(argument: str, message: str) -> InvalidArgument:
+def argument_error(argument: str, message: str) -> InvalidArgument:
     return InvalidArgument("s3.invalid_argument", message, argument_name=argument)
 
 
@@ -33,7 +33,7 @@ def _request_error(message: str) -> InvalidArgument:
 def check_rule(rule: Rule) -> None:
     """Raises InvalidArgument s3.invalid_argument, s3.invalid_request, s3.malformed_xml."""
     if len(rule.id) > ID_CHARACTERS_MAX:
-        raise invalid("ID", f"ID length should not exceed allowed limit of {ID_CHARACTERS_MAX}")
+        raise argument_error("ID", f"ID length should not exceed allowed limit of {ID_CHARACTERS_MAX}")
     _check_filter(rule.filter)
     for action, wanted in (
         ("AbortIncompleteMultipartUpload", rule.abort_days is not None),
@@ -41,10 +41,10 @@ def check_rule(rule: Rule) -> None:
     ):
         if wanted and rule.filter.tags:
             raise _request_error(f"{action} cannot be specified with Tags.")
-        if wanted and rule.filter.looks_at_content:
+        if wanted and rule.filter.tests_tags_or_size:
             raise _request_error(f"{action} cannot be specified with Object Size.")
     if max(rule.noncurrent_kept, *(move.kept for move in rule.noncurrent_moves), 0) > KEPT_MAX:
-        raise invalid("NewerNoncurrentVersions", f"'NewerNoncurrentVersions' must not exceed {KEPT_MAX}")
+        raise argument_error("NewerNoncurrentVersions", f"'NewerNoncurrentVersions' must not exceed {KEPT_MAX}")
     _check_transitions(rule.moves, rule.expires, "Transition")
     deleted = None if rule.noncurrent_days is None else When(days=rule.noncurrent_days)
     _check_transitions(rule.noncurrent_moves, deleted, "NoncurrentVersionTransition")
@@ -53,11 +53,11 @@ def check_rule(rule: Rule) -> None:
 def check_rules(rules: Sequence[Rule]) -> Work[None]:
     """Raises InvalidArgument s3.malformed_xml, s3.invalid_argument, s3.invalid_request."""
     if not rules:
-        raise malformed("a LifecycleConfiguration requires at least one Rule")
+        raise malformed_xml("a LifecycleConfiguration requires at least one Rule")
     if len(rules) > RULES_MAX:
         raise _request_error(f"The number of lifecycle rules must not exceed the allowed limit of {RULES_MAX} rules.")
     if len({rule.id for rule in rules}) != len(rules):
-        raise invalid("ID", "Rule ID must be unique. Found same ID for more than one rule")
+        raise argument_error("ID", "Rule ID must be unique. Found same ID for more than one rule")
     old = [rule for rule in rules if rule.old_form]
     if old and len(old) != len(rules):
         raise _request_error(
@@ -104,7 +104,7 @@ def _check_transitions(moves: Sequence[Move], expiration: When | None, action: s
     """Checks that transitions go to cheaper classes at increasing times, all before the expiration."""
     for move in moves:
         if move.storage_class not in CHEAPER:
-            raise malformed(f"{action} does not specify a valid target storage class")
+            raise malformed_xml(f"{action} does not specify a valid target storage class")
     if len({move.storage_class for move in moves}) != len(moves):
         raise _request_error(f"'StorageClass' must be different for '{action}' actions in same 'Rule'")
     times = [*(move.when for move in sorted(moves, key=lambda move: CHEAPER.index(move.storage_class)))]
@@ -115,7 +115,7 @@ def _check_transitions(moves: Sequence[Move], expiration: When | None, action: s
     for earlier, later in pairwise(times):
         if _get_sort_key(earlier) >= _get_sort_key(later):
             unit = "Date" if earlier.days is None else "Days"
-            raise invalid(
+            raise argument_error(
                 unit,
                 f"'{unit}' must be greater than '{unit}' of the {action} action to a more expensive storage class",
             )

@@ -15,7 +15,7 @@ from dwd.base.frozen import frozen
 from dwd.base.work import Work
 from dwd.objects.s3protocol.dates import iso_date
 from dwd.objects.s3protocol.encoding import encode
-from dwd.objects.s3protocol.xml_write import document, element, escape, rows
+from dwd.objects.s3protocol.xml_write import collect_rows, document, element, escape
 from dwd.objects.values import BucketInfo, ListPage, ListRequest, ObjectInfo
 
 
@@ -81,7 +81,7 @@ def list_document(
     `metadata` holds further elements, by key and version.
     """
     request = query.wanted
-    escape_name = name_writer(url_encoded=query.url_encoded)
+    escape_name = choose_name_escaper(url_encoded=query.url_encoded)
     content = [
         element("Name", request.bucket),
         # ListObjects returns the prefix unencoded, because SDKs decode it only for ListObjectsV2.
@@ -98,7 +98,7 @@ def list_document(
         else _render_paging_v2(query, page, escape_name)
     )
     owner_xml = owner(user) if query.with_owner else ""
-    content += yield from rows(
+    content += yield from collect_rows(
         _render_object(
             info,
             escape_name,
@@ -107,16 +107,16 @@ def list_document(
         )
         for info in page.objects
     )
-    content += yield from rows(prefixes(page.prefixes, escape_name))
+    content += yield from collect_rows(render_common_prefixes(page.prefixes, escape_name))
     return document("ListBucketResult", *content)
 
 
-def name_writer(*, url_encoded: bool) -> Callable[[str], str]:
+def choose_name_escaper(*, url_encoded: bool) -> Callable[[str], str]:
     """Returns the function that escapes names in the response."""
     return _url_encode if url_encoded else escape
 
 
-def prefixes(found: tuple[str, ...], text: Callable[[str], str]) -> Iterator[str]:
+def render_common_prefixes(found: tuple[str, ...], text: Callable[[str], str]) -> Iterator[str]:
     return (f"<CommonPrefixes><Prefix>{text(prefix)}</Prefix></CommonPrefixes>" for prefix in found)
 
 
@@ -141,7 +141,7 @@ def buckets_document(query: BucketsQuery, buckets: Sequence[BucketInfo], user: s
     )
     page = [] if query.elsewhere else matches[: query.limit]
     region = element("BucketRegion", query.region) if query.region else ""
-    entries = yield from rows(
+    entries = yield from collect_rows(
         f"<Bucket>{element('Name', one.name)}{element('CreationDate', iso_date(one.created_unix_ms))}{region}</Bucket>"
         for one in page
     )

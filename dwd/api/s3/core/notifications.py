@@ -9,7 +9,7 @@ from dataclasses import replace
 from dwd.base.errors import InvalidArgument
 from dwd.base.notifications import OFFERED, Rule
 from dwd.base.work import Work
-from dwd.objects.s3protocol.xml_read import Element, children, malformed, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import Element, children, malformed_xml, parse_document, text_of
 from dwd.objects.s3protocol.xml_write import document, element
 
 RULES_MAX = 100
@@ -32,7 +32,7 @@ def read_rules(data: bytes) -> Work[tuple[Rule, ...]]:
         _parse_rule(child, number, taken_ids) for number, child in enumerate(tree.children[: RULES_MAX + 1], start=1)
     ]
     if len(rules) > RULES_MAX or len({rule.rule_id for rule in rules}) < len(rules):
-        raise malformed(f"at most {RULES_MAX} configurations are allowed, each with a unique Id")
+        raise malformed_xml(f"at most {RULES_MAX} configurations are allowed, each with a unique Id")
     return _drop_repeats(rules)
 
 
@@ -46,7 +46,7 @@ def _drop_repeats(rules: Sequence[Rule]) -> tuple[Rule, ...]:
 
 def _parse_rule(tree: Element, number: int, taken_ids: set[str]) -> Rule:
     if tree.name not in _FORMS:
-        raise malformed(f"{tree.name[:64]} is not a valid notification configuration")
+        raise malformed_xml(f"{tree.name[:64]} is not a valid notification configuration")
     target = text_of(tree, _FORMS[tree.name]) or ""
     if minio_target := _MINIO_TARGET.fullmatch(target):
         target = WEBHOOK + minio_target[1]

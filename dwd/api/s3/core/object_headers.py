@@ -95,7 +95,7 @@ def read_object_headers(headers: Mapping[str, str]) -> ObjectHeaders:
     )
 
 
-def check_offered(headers: Mapping[str, str]) -> None:
+def reject_unsupported_headers(headers: Mapping[str, str]) -> None:
     """Rejects unsupported headers that would otherwise be silently ignored.
 
     Raises InvalidArgument s3.not_implemented.

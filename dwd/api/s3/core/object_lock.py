@@ -12,7 +12,7 @@ from dwd.base.versions import Lock, LockMode
 from dwd.base.work import Work
 from dwd.objects.core.object_lock import LockRule
 from dwd.objects.s3protocol.dates import iso_date, parse_iso_date
-from dwd.objects.s3protocol.xml_read import Element, children, malformed, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import Element, children, malformed_xml, parse_document, text_of
 from dwd.objects.s3protocol.xml_write import document, element
 
 YEARS_MAX = 100
@@ -27,18 +27,18 @@ def read_rule(data: bytes) -> Work[LockRule]:
     """Parses an ObjectLockConfiguration. Raises InvalidArgument s3.malformed_xml, s3.invalid_retention_period."""
     tree = yield from parse_document(data, "ObjectLockConfiguration")
     if text_of(tree, "ObjectLockEnabled") != "Enabled":
-        raise malformed("ObjectLockEnabled must be Enabled")
+        raise malformed_xml("ObjectLockEnabled must be Enabled")
     rules = children(tree, "Rule")
     if not rules:
         return LockRule()
     defaults = children(rules[0], "DefaultRetention")
     if len(rules) != 1 or len(defaults) != 1:
-        raise malformed("exactly one Rule with one DefaultRetention is required")
+        raise malformed_xml("exactly one Rule with one DefaultRetention is required")
     _refuse_event_hold(defaults[0])
     mode = _MODES.get(text_of(defaults[0], "Mode") or "")
     periods = [(unit, text) for unit in _COUNTS_MAX if (text := text_of(defaults[0], unit)) is not None]
     if mode is None or len(periods) != 1:
-        raise malformed("DefaultRetention requires Mode and either Days or Years")
+        raise malformed_xml("DefaultRetention requires Mode and either Days or Years")
     unit, text = periods[0]
     return LockRule(mode=mode, count=_parse_period(unit, text), unit=unit.lower())
 
@@ -53,7 +53,7 @@ def _refuse_event_hold(retention: Element) -> None:
 def _parse_period(unit: str, text: str) -> int:
     digits = text.strip().removeprefix("-")
     if not digits.isascii() or not digits.isdigit() or len(digits) > 9:
-        raise malformed(f"{unit} must be a number")
+        raise malformed_xml(f"{unit} must be a number")
     count = int(text)
     if not 1 <= count <= _COUNTS_MAX[unit]:
         raise InvalidArgument(
@@ -79,7 +79,7 @@ def read_retention(data: bytes) -> Work[Lock]:
         return Lock()
     until_unix_ms = parse_iso_date(until or "")
     if mode not in _MODES or until_unix_ms is None:
-        raise malformed("Retention requires Mode and RetainUntilDate")
+        raise malformed_xml("Retention requires Mode and RetainUntilDate")
     return Lock(mode=_MODES[mode], until_unix_ms=until_unix_ms)
 
 
@@ -96,7 +96,7 @@ def read_hold(data: bytes) -> Work[bool]:
     tree = yield from parse_document(data, "LegalHold")
     hold = _HOLDS.get(text_of(tree, "Status") or "")
     if hold is None:
-        raise malformed("Status must be ON or OFF")
+        raise malformed_xml("Status must be ON or OFF")
     return hold
 
 
@@ -104,7 +104,7 @@ def hold_document(lock: Lock) -> bytes:
     return document("LegalHold", element("Status", "ON" if lock.hold else "OFF"))
 
 
-def header_lock(headers: Mapping[str, str], now_ms: int) -> Lock | None:
+def parse_lock_headers(headers: Mapping[str, str], now_ms: int) -> Lock | None:
     """Returns the lock that an upload requests, if any. Raises InvalidArgument s3.invalid_argument."""
     mode, until, hold = map(headers.get, _LOCK_HEADERS)
     if mode is None and until is None and hold is None:

@@ -10,7 +10,7 @@ import re
 from dwd.base.errors import InvalidArgument
 from dwd.base.replication import Rule
 from dwd.base.work import Work
-from dwd.objects.s3protocol.xml_read import Element, children, malformed, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import Element, children, malformed_xml, parse_document, text_of
 from dwd.objects.s3protocol.xml_write import document, element
 from dwd.objects.values import EVERY_REGION
 
@@ -27,7 +27,7 @@ def read_destinations(data: bytes, bucket: str) -> Work[tuple[Rule, ...]]:
     tree = yield from parse_document(data, "ReplicationConfiguration")
     rules = children(tree, "Rule")
     if not 1 <= len(rules) <= RULES_MAX:
-        raise malformed(f"1 to {RULES_MAX} Rule elements are required")
+        raise malformed_xml(f"1 to {RULES_MAX} Rule elements are required")
     return tuple(_parse_rule(rule, bucket) for rule in rules)
 
 
@@ -52,14 +52,14 @@ def _render_filter(rule: Rule) -> str:
 def _parse_rule(rule: Element, bucket: str) -> Rule:
     status, priority = text_of(rule, "Status"), text_of(rule, "Priority") or "0"
     if status not in {"Enabled", "Disabled"} or not _PRIORITY.fullmatch(priority):
-        raise malformed("a Rule's Status must be Enabled or Disabled, and its Priority must be a number")
+        raise malformed_xml("a Rule's Status must be Enabled or Disabled, and its Priority must be a number")
     _require_supported(rule)
     conditions = [*children(rule, "Prefix"), *(node for parent in children(rule, "Filter") for node in parent.children)]
     parts = [part for node in conditions for part in (node.children if node.name == "And" else [node])]
     prefixes = [node.text for node in parts if node.name == "Prefix"]
     tags = {text_of(node, "Key") or "": text_of(node, "Value") or "" for node in parts if node.name == "Tag"}
     if len(prefixes) > 1 or len(prefixes) + len(tags) != len(parts) or "" in tags or len(tags) > TAGS_MAX:
-        raise malformed(f"a Filter can have at most one Prefix and {TAGS_MAX} Tag elements, each with a unique Key")
+        raise malformed_xml(f"a Filter can have at most one Prefix and {TAGS_MAX} Tag elements, each with a unique Key")
     return Rule(
         region=_parse_destination(rule, bucket),
         prefix="".join(prefixes),
@@ -84,7 +84,7 @@ def _parse_destination(rule: Element, bucket: str) -> str:
     destinations = children(rule, "Destination")
     arn = _DESTINATION.fullmatch(text_of(destinations[0], "Bucket") or "") if len(destinations) == 1 else None
     if arn is None:
-        raise malformed(f"a Rule requires one Destination with the Bucket arn:aws:s3:REGION::{bucket}")
+        raise malformed_xml(f"a Rule requires one Destination with the Bucket arn:aws:s3:REGION::{bucket}")
     if arn[2] != bucket:
         raise _unsupported_error(
             "A different destination bucket", f"specify a region, as in arn:aws:s3:REGION::{bucket}"

@@ -19,7 +19,7 @@ from dwd.api.s3.core.query_headers import PAYLOAD_HASH, query_headers
 from dwd.base.errors import InvalidArgument, Unauthenticated
 from dwd.base.frozen import fast_dataclass
 from dwd.base.numbers import parse_number
-from dwd.objects.s3protocol.dates import basic, parse_basic, parse_http_date
+from dwd.objects.s3protocol.dates import format_sigv4_date, parse_http_date, parse_sigv4_date
 from dwd.objects.s3protocol.encoding import decode, encode
 from dwd.objects.s3protocol.signing import (
     ALGORITHM,
@@ -183,7 +183,7 @@ def _build_claim(
             f'the Credential is mal-formed; expecting "<YOUR-AKID>/YYYYMMDD/REGION/{service}/aws4_request"',
             presigned=presigned,
         )
-    if parse_basic(stamp) is None or stamp[:8] != parts[1]:
+    if parse_sigv4_date(stamp) is None or stamp[:8] != parts[1]:
         raise _malformed_error("the Credential date does not match the request date", presigned=presigned)
     if len(signature) != _SIGNATURE_DIGITS or not signature.isascii():
         raise _malformed_error("the Signature is not 64 hex digits", presigned=presigned)
@@ -207,11 +207,11 @@ def _read_timestamp(headers: Mapping[str, str]) -> str:
     seconds = parse_http_date(headers.get("date", ""))
     if seconds is None:
         raise Unauthenticated("s3.access_denied", "AWS authentication requires a valid Date or x-amz-date header")
-    return basic(seconds)
+    return format_sigv4_date(seconds)
 
 
 def _check_skew(claim: Claim, now_seconds: int) -> None:
-    signed_at = parse_basic(claim.stamp) or 0
+    signed_at = parse_sigv4_date(claim.stamp) or 0
     if abs(now_seconds - signed_at) > SKEW_SECONDS_MAX:
         raise Unauthenticated(
             "s3.request_time_too_skewed",
@@ -227,7 +227,7 @@ def _check_expiry(claim: Claim, expires: str, now_seconds: int) -> None:
         raise Unauthenticated(
             "s3.access_denied", f"X-Amz-Expires must be a number of seconds from 1 to {EXPIRES_SECONDS_MAX}"
         )
-    signed_at = parse_basic(claim.stamp) or 0
+    signed_at = parse_sigv4_date(claim.stamp) or 0
     if signed_at - now_seconds > SKEW_SECONDS_MAX:
         raise Unauthenticated("s3.access_denied", "Request is not yet valid")
     if now_seconds > signed_at + seconds:

@@ -16,7 +16,7 @@ from dwd.base.work import Work
 from dwd.blocks.placement.core.classes import STANDARD, check_class
 from dwd.objects.core.lifecycle_actions import LATEST_MS
 from dwd.objects.s3protocol.dates import http_date, iso_date
-from dwd.objects.s3protocol.xml_read import malformed, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import malformed_xml, parse_document, text_of
 from dwd.objects.s3protocol.xml_write import element
 from dwd.objects.values import ObjectHeaders
 
@@ -26,7 +26,7 @@ DAYS_DEFAULT = 1
 _OPTIONAL_ATTRIBUTES = "x-amz-optional-object-attributes"
 
 
-def wanted_class(headers: Mapping[str, str]) -> str:
+def parse_storage_class(headers: Mapping[str, str]) -> str:
     """Returns the requested class, or "" for STANDARD. Raises InvalidArgument objects.invalid_storage_class."""
     name = headers.get(HEADER, STANDARD)
     return "" if check_class(name) == STANDARD else name
@@ -79,5 +79,5 @@ def read_restore(data: bytes) -> Work[int]:
         return DAYS_DEFAULT
     day_count = parse_number(days.strip())
     if not day_count:
-        raise malformed("Days must be a positive integer")
+        raise malformed_xml("Days must be a positive integer")
     return day_count

@@ -10,7 +10,7 @@ from urllib.parse import parse_qsl, urlencode
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import Work
-from dwd.objects.s3protocol.xml_read import Element, children, malformed, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import Element, children, malformed_xml, parse_document, text_of
 from dwd.objects.s3protocol.xml_write import document, element
 
 OBJECT_TAGS_MAX = 10
@@ -24,7 +24,7 @@ def read_tags(data: bytes, tags_max: int) -> Work[dict[str, str]]:
     tree = yield from parse_document(data, "Tagging")
     sets = children(tree, "TagSet")
     if len(sets) != 1:
-        raise malformed("exactly one TagSet is required")
+        raise malformed_xml("exactly one TagSet is required")
     return tags_of(sets[0], tags_max)
 
 
@@ -34,9 +34,9 @@ def tags_of(parent: Element, tags_max: int) -> dict[str, str]:
     for tag in children(parent, "Tag"):
         key, value = text_of(tag, "Key"), text_of(tag, "Value")
         if key is None or value is None:
-            raise malformed("a Tag requires a Key and a Value")
+            raise malformed_xml("a Tag requires a Key and a Value")
         pairs.append((key, value))
-    return checked_tags(pairs, tags_max)
+    return validate_tags(pairs, tags_max)
 
 
 def header_tags(headers: Mapping[str, str]) -> dict[str, str]:
@@ -52,10 +52,10 @@ def header_tags(headers: Mapping[str, str]) -> dict[str, str]:
         ) from None
     except ValueError:
         raise _too_many_error(OBJECT_TAGS_MAX) from None
-    return checked_tags(pairs, OBJECT_TAGS_MAX)
+    return validate_tags(pairs, OBJECT_TAGS_MAX)
 
 
-def checked_tags(pairs: Iterable[tuple[str, str]], tags_max: int) -> dict[str, str]:
+def validate_tags(pairs: Iterable[tuple[str, str]], tags_max: int) -> dict[str, str]:
     """Validates the tags and returns them sorted by key. Raises InvalidArgument s3.invalid_tag."""
     tags: dict[str, str] = {}
     for key, value in pairs:

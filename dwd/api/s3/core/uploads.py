@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 
 from dwd.api.s3.core.digest_headers import parse_kind
 from dwd.api.s3.core.documents import checksum_elements, checksum_tag, etag_element, owner
-from dwd.api.s3.core.listing import name_writer, prefixes
+from dwd.api.s3.core.listing import choose_name_escaper, render_common_prefixes
 from dwd.api.s3.core.parameters import PART_NUMBER_MAX, page_limit, part_number, wants_url_encoding
 from dwd.api.s3.core.storage_classes import class_element
 from dwd.base.errors import InvalidArgument
@@ -19,8 +19,8 @@ from dwd.base.work import Work
 from dwd.objects.core.hashers import COMPOSITE_ONLY, FULL_OBJECT_ONLY
 from dwd.objects.s3protocol.checksums import DIGEST_BYTES, KIND_OF_HEADER, decode_digest
 from dwd.objects.s3protocol.dates import iso_date
-from dwd.objects.s3protocol.xml_read import Element, children, malformed, parse_document, texts_of
-from dwd.objects.s3protocol.xml_write import document, element, escape, rows
+from dwd.objects.s3protocol.xml_read import Element, children, malformed_xml, parse_document, texts_of
+from dwd.objects.s3protocol.xml_write import collect_rows, document, element, escape
 from dwd.objects.values import Checksum, ChecksumKind, CompletedPart, PartPage, UploadInfo, UploadPage
 
 DOCUMENT_BYTES_MAX = 4 * 1024 * 1024
@@ -34,9 +34,9 @@ def read_completion(data: bytes) -> Work[tuple[CompletedPart, ...]]:
     tree = yield from parse_document(data, "CompleteMultipartUpload")
     nodes = children(tree, "Part")
     if not nodes:
-        raise malformed("at least one Part is required")
+        raise malformed_xml("at least one Part is required")
     if len(nodes) > PART_NUMBER_MAX:
-        raise malformed("too many Parts")
+        raise malformed_xml("too many Parts")
     parts: list[CompletedPart] = []
     for start in range(0, len(nodes), _PARTS_A_PIECE):
         yield
@@ -48,7 +48,7 @@ def _parse_part(part: Element) -> CompletedPart:
     fields = texts_of(part)
     number, etag = fields.get("PartNumber"), fields.get("ETag")
     if number is None or etag is None:
-        raise malformed("a Part has no PartNumber or ETag")
+        raise malformed_xml("a Part has no PartNumber or ETag")
     checksum = None
     for tag, text in fields.items():
         if tag in _KIND_OF_TAG and (value := text.strip()):
@@ -107,7 +107,7 @@ def completion_checksum(headers: Mapping[str, str]) -> Checksum | None:
     return None
 
 
-def initiated(info: UploadInfo) -> bytes:
+def initiation_document(info: UploadInfo) -> bytes:
     """Renders an InitiateMultipartUploadResult."""
     return document(
         "InitiateMultipartUploadResult",
@@ -132,7 +132,7 @@ def parts_document(page: PartPage, *, after: int, limit: int) -> Work[bytes]:
         element("IsTruncated", page.truncated and limit > 0),
         _render_checksum(upload),
     ]
-    content += yield from rows(
+    content += yield from collect_rows(
         f"<Part><PartNumber>{part.number}</PartNumber><LastModified>{iso_date(part.modified_unix_ms)}</LastModified>"
         f"{etag_element(part.etag)}{checksum_elements(part.checksum)}<Size>{part.size}</Size></Part>"
         for part in parts
@@ -167,7 +167,7 @@ def read_uploads_query(query: Mapping[str, str]) -> UploadsQuery:
 
 
 def uploads_document(bucket: str, query: UploadsQuery, page: UploadPage) -> Work[bytes]:
-    escape_name = name_writer(url_encoded=query.url_encoded)
+    escape_name = choose_name_escaper(url_encoded=query.url_encoded)
     content = [
         element("Bucket", bucket),
         f"<KeyMarker>{escape_name(query.key_marker)}</KeyMarker>",
@@ -181,13 +181,13 @@ def uploads_document(bucket: str, query: UploadsQuery, page: UploadPage) -> Work
         content.append("<EncodingType>url</EncodingType>")
     if page.truncated:
         content += _render_next_markers(page, escape_name)
-    content += yield from rows(
+    content += yield from collect_rows(
         f"<Upload><Key>{escape_name(upload.key)}</Key><UploadId>{escape(upload.upload_id)}</UploadId>"
         f"{owner(upload.initiator, 'Initiator')}{owner(upload.owner)}{class_element(upload.storage_class)}"
         f"<Initiated>{iso_date(upload.initiated_unix_ms)}</Initiated>{_render_checksum(upload)}</Upload>"
         for upload in page.uploads
     )
-    content += yield from rows(prefixes(page.prefixes, escape_name))
+    content += yield from collect_rows(render_common_prefixes(page.prefixes, escape_name))
     return document("ListMultipartUploadsResult", *content)
 
 

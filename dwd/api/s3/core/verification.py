@@ -58,7 +58,7 @@ class Verifier:
         self._length = 0
 
     @property
-    def idle(self) -> bool:
+    def checks_only_length(self) -> bool:
         """Whether only the length needs checking."""
         return not self._hashers and self._signing is None
 

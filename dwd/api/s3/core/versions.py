@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from dwd.api.s3.core.documents import etag_element, owner
-from dwd.api.s3.core.listing import name_writer, prefixes
+from dwd.api.s3.core.listing import choose_name_escaper, render_common_prefixes
 from dwd.api.s3.core.parameters import page_limit, wants_url_encoding
 from dwd.api.s3.core.storage_classes import class_element, restore_element
 from dwd.base.errors import InvalidArgument
@@ -16,8 +16,8 @@ from dwd.base.frozen import frozen
 from dwd.base.versions import Versioning
 from dwd.base.work import Work
 from dwd.objects.s3protocol.dates import iso_date
-from dwd.objects.s3protocol.xml_read import children, malformed, parse_document, text_of
-from dwd.objects.s3protocol.xml_write import document, element, rows
+from dwd.objects.s3protocol.xml_read import children, malformed_xml, parse_document, text_of
+from dwd.objects.s3protocol.xml_write import collect_rows, document, element
 from dwd.objects.values import VersionInfo, VersionPage, VersionRequest
 
 _STATUS = {Versioning.ENABLED: "Enabled", Versioning.SUSPENDED: "Suspended"}
@@ -28,7 +28,7 @@ def version_headers(version: str) -> dict[str, str]:
     return {"x-amz-version-id": version} if version else {}
 
 
-def written_headers(version: str) -> dict[str, str]:
+def new_version_headers(version: str) -> dict[str, str]:
     """Returns the version header for a write's response, omitting it for the "null" version."""
     return {} if version == "null" else version_headers(version)
 
@@ -62,7 +62,7 @@ def read_versioning(data: bytes) -> Work[Versioning]:
     for versioning, name in _STATUS.items():
         if status == name:
             return versioning
-    raise malformed("Status must be Enabled or Suspended")
+    raise malformed_xml("Status must be Enabled or Suspended")
 
 
 @frozen
@@ -108,7 +108,7 @@ def versions_document(
     `metadata` holds further elements, by key and version.
     """
     request = query.wanted
-    escape_name = name_writer(url_encoded=query.url_encoded)
+    escape_name = choose_name_escaper(url_encoded=query.url_encoded)
     content = [
         element("Name", request.bucket),
         f"<Prefix>{escape_name(request.prefix)}</Prefix>",
@@ -127,13 +127,13 @@ def versions_document(
             element("NextVersionIdMarker", page.next_version),
         ]
     owner_xml, extra = owner(user), metadata or {}
-    content += yield from rows(
+    content += yield from collect_rows(
         _render_version(
             entry, escape_name, owner_xml + extra.get((entry.object.key, entry.object.version), ""), restores=restores
         )
         for entry in page.versions
     )
-    content += yield from rows(prefixes(page.prefixes, escape_name))
+    content += yield from collect_rows(render_common_prefixes(page.prefixes, escape_name))
     return document("ListVersionsResult", *content)
 
 

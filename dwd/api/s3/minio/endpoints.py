@@ -41,7 +41,7 @@ def answer_endpoint(target: str, health: Health) -> Reply:
         return _refuse("This server is dwd, which does not have MinIO's admin API. Use dwctl; see `dwctl --help`")
     if head.query.get("maintenance") == "true":
         return _refuse("The maintenance probe is not supported. Check `dwctl cluster status` before you stop a node")
-    report = health.live() if head.raw_path == _LIVE else health.ready()
+    report = health.live() if head.raw_path == _LIVE else health.check_readiness()
     return Reply(status=200 if report.passed else 503)
 
 

@@ -6,7 +6,7 @@ from dwd.api.s3.core.access_lists import DOCUMENT_BYTES_MAX, acl_document, read_
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.base.errors import InvalidArgument
 from dwd.objects.access.acl import AclSpec
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 
 async def handle_get_bucket(exchange: Exchange) -> Reply:
@@ -56,7 +56,7 @@ async def requested_acl(exchange: Exchange) -> AclSpec:
     if spec is None:
         if not data:
             raise InvalidArgument("s3.missing_acl", "Your request was missing a required header")
-        return await in_turns(read_acl_document(data))
+        return await run_in_steps(read_acl_document(data))
     if data:
         raise InvalidArgument("s3.unexpected_content", "This request does not support content")
     return spec

@@ -56,7 +56,7 @@ async def handle_get_ownership(exchange: Exchange) -> Reply:
 
 async def handle_put_ownership(exchange: Exchange) -> Reply:
     """PUT /bucket?ownershipControls: PutBucketOwnershipControls. Source: AWS PutBucketOwnershipControls."""
-    ownership = await exchange.document(read_ownership, DOCUMENT_BYTES_MAX)
+    ownership = await exchange.parse_body(read_ownership, DOCUMENT_BYTES_MAX)
     await exchange.access.set_ownership(exchange.caller, exchange.head.bucket, ownership, deadline=exchange.deadline())
     return Reply()
 
@@ -77,7 +77,7 @@ async def handle_get_block(exchange: Exchange) -> Reply:
 
 async def handle_put_block(exchange: Exchange) -> Reply:
     """PUT /bucket?publicAccessBlock: PutPublicAccessBlock. Source: AWS PutPublicAccessBlock."""
-    block = await exchange.document(read_public_access_block, DOCUMENT_BYTES_MAX)
+    block = await exchange.parse_body(read_public_access_block, DOCUMENT_BYTES_MAX)
     await exchange.access.set_public_access_block(
         exchange.caller, exchange.head.bucket, block, deadline=exchange.deadline()
     )

@@ -13,7 +13,7 @@ from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.base.errors import NotFound
 from dwd.base.units import KIB, MIB
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Rules, decode_rules, encode_rules
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 CORS_BYTES_MAX = 64 * KIB
 LIFECYCLE_BYTES_MAX = 2 * MIB
@@ -24,7 +24,7 @@ TAGGING_BYTES_MAX = 256 * KIB
 
 async def handle_get_cors(exchange: Exchange) -> Reply:
     """GET /bucket?cors: GetBucketCors."""
-    rules = cors.decode_rules(await exchange.kept_document(cross_origin.KIND))
+    rules = cors.decode_rules(await exchange.read_document(cross_origin.KIND))
     if not rules:
         raise NotFound("s3.no_cors", "The CORS configuration does not exist", bucket=exchange.head.bucket)
     return xml_reply(cors.rules_document(rules))
@@ -32,20 +32,20 @@ async def handle_get_cors(exchange: Exchange) -> Reply:
 
 async def handle_put_cors(exchange: Exchange) -> Reply:
     """Handles PutBucketCors."""
-    rules = await exchange.document(cors.read_rules, CORS_BYTES_MAX)
-    await exchange.keep_document(cross_origin.KIND, cors.encode_rules(rules))
+    rules = await exchange.parse_body(cors.read_rules, CORS_BYTES_MAX)
+    await exchange.store_document(cross_origin.KIND, cors.encode_rules(rules))
     return Reply()
 
 
 async def handle_delete_cors(exchange: Exchange) -> Reply:
     """Handles DeleteBucketCors."""
-    await exchange.keep_document(cross_origin.KIND, b"")
+    await exchange.store_document(cross_origin.KIND, b"")
     return Reply(status=204)
 
 
 async def handle_get_lifecycle(exchange: Exchange) -> Reply:
     """GET /bucket?lifecycle: GetBucketLifecycleConfiguration."""
-    encoded = await exchange.kept_document(LIFECYCLE)
+    encoded = await exchange.read_document(LIFECYCLE)
     if not encoded:
         raise NotFound("s3.no_lifecycle", "The lifecycle configuration does not exist", bucket=exchange.head.bucket)
     rules = decode_rules(encoded)
@@ -56,44 +56,44 @@ async def handle_get_lifecycle(exchange: Exchange) -> Reply:
             exchange.head.bucket, LIFECYCLE, deadline=exchange.deadline()
         )
         headers["X-Minio-LifecycleConfig-UpdatedAt"] = f"{datetime.fromtimestamp(unix_ms / 1_000, UTC):%Y%m%dT%H%M%SZ}"
-    return xml_reply(await in_turns(lifecycle_document(rules)), headers)
+    return xml_reply(await run_in_steps(lifecycle_document(rules)), headers)
 
 
 async def handle_put_lifecycle(exchange: Exchange) -> Reply:
     small_objects = read_small_objects(exchange.head.headers.get(SMALL_OBJECTS))
-    rules = await exchange.document(read_lifecycle, LIFECYCLE_BYTES_MAX)
-    await exchange.keep_document(LIFECYCLE, encode_rules(Rules(rules=rules, small_objects=small_objects)))
+    rules = await exchange.parse_body(read_lifecycle, LIFECYCLE_BYTES_MAX)
+    await exchange.store_document(LIFECYCLE, encode_rules(Rules(rules=rules, small_objects=small_objects)))
     return Reply(headers={SMALL_OBJECTS: small_objects.value} if small_objects.value else {})
 
 
 async def handle_delete_lifecycle(exchange: Exchange) -> Reply:
     """Handles DeleteBucketLifecycle, which succeeds whether or not there were rules."""
-    await exchange.keep_document(LIFECYCLE, b"")
+    await exchange.store_document(LIFECYCLE, b"")
     return Reply(status=204)
 
 
 async def handle_get_logging(exchange: Exchange) -> Reply:
     """Handles GetBucketLogging. The document is empty if logging is off."""
     return xml_reply(
-        access_lines.target_document(access_lines.decode_target(await exchange.kept_document(access_lines.KIND)))
+        access_lines.target_document(access_lines.decode_target(await exchange.read_document(access_lines.KIND)))
     )
 
 
 async def handle_put_logging(exchange: Exchange) -> Reply:
     """Handles PutBucketLogging. The caller must be allowed to see the bucket that the log goes to."""
-    target = await exchange.document(access_lines.read_target, LOGGING_BYTES_MAX)
+    target = await exchange.parse_body(access_lines.read_target, LOGGING_BYTES_MAX)
     if target is not None:
         await exchange.objects.bucket(exchange.caller, target.bucket, deadline=exchange.deadline())
         if exchange.caller.rights is not None:  # logs are written as the owner, without this caller's limits
             deadline = exchange.deadline()
             await exchange.objects.require_writable(exchange.caller, target.bucket, target.prefix, deadline=deadline)
-    await exchange.keep_document(access_lines.KIND, access_lines.encode_target(target))
+    await exchange.store_document(access_lines.KIND, access_lines.encode_target(target))
     return Reply()
 
 
 async def handle_get_tagging(exchange: Exchange) -> Reply:
     """GET /bucket?tagging: GetBucketTagging."""
-    encoded = await exchange.kept_document(TAGGING)
+    encoded = await exchange.read_document(TAGGING)
     if not encoded:
         raise NotFound("s3.no_tags", "The TagSet does not exist", bucket=exchange.head.bucket)
     return xml_reply(tags_document(decode_tags(encoded)))
@@ -101,12 +101,12 @@ async def handle_get_tagging(exchange: Exchange) -> Reply:
 
 async def handle_put_tagging(exchange: Exchange) -> Reply:
     """Handles PutBucketTagging."""
-    tags = await exchange.document(partial(read_tags, tags_max=BUCKET_TAGS_MAX), TAGGING_BYTES_MAX)
-    await exchange.keep_document(TAGGING, encode_tags(tags))
+    tags = await exchange.parse_body(partial(read_tags, tags_max=BUCKET_TAGS_MAX), TAGGING_BYTES_MAX)
+    await exchange.store_document(TAGGING, encode_tags(tags))
     return Reply(status=204)
 
 
 async def handle_delete_tagging(exchange: Exchange) -> Reply:
     """Handles DeleteBucketTagging."""
-    await exchange.keep_document(TAGGING, b"")
+    await exchange.store_document(TAGGING, b"")
     return Reply(status=204)

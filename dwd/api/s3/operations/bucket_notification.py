@@ -12,11 +12,11 @@ DOCUMENT_BYTES_MAX = 128 * KIB
 
 async def handle_get(exchange: Exchange) -> Reply:
     """Handles GetBucketNotificationConfiguration. The document is empty if there are no rules."""
-    return xml_reply(rules_document(decode_rules(await exchange.kept_document(KIND))))
+    return xml_reply(rules_document(decode_rules(await exchange.read_document(KIND))))
 
 
 async def handle_put(exchange: Exchange) -> Reply:
     """Handles PutBucketNotificationConfiguration."""
-    rules = await exchange.document(read_rules, DOCUMENT_BYTES_MAX)
-    await exchange.keep_document(KIND, encode_rules(rules))
+    rules = await exchange.parse_body(read_rules, DOCUMENT_BYTES_MAX)
+    await exchange.store_document(KIND, encode_rules(rules))
     return Reply()

@@ -16,11 +16,11 @@ from dwd.api.s3.core.documents import etag_element
 from dwd.api.s3.core.encryption import encryption_headers, wanted_encryption
 from dwd.api.s3.core.forms import Form, FormReader, boundary_of
 from dwd.api.s3.core.locations import redirect_url
-from dwd.api.s3.core.object_headers import check_offered
+from dwd.api.s3.core.object_headers import reject_unsupported_headers
 from dwd.api.s3.core.payload import Framing, PayloadPlan, plan_payload
 from dwd.api.s3.core.post_policy import SizeRange, check_policy
 from dwd.api.s3.core.tagging import OBJECT_TAGS_MAX, encode_tags, read_tags
-from dwd.api.s3.core.versions import written_headers
+from dwd.api.s3.core.versions import new_version_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.api.s3.minio.keys import require_unambiguous, resolve_key
 from dwd.api.s3.minio.options import check_fields
@@ -31,7 +31,7 @@ from dwd.objects.core.names import KEY
 from dwd.objects.s3protocol.signing import UNSIGNED_PAYLOAD
 from dwd.objects.s3protocol.xml_write import document, element
 from dwd.objects.values import Caller, ObjectInfo
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 _HEADERS = (
     "cache-control",
@@ -123,7 +123,7 @@ async def handle(exchange: Exchange) -> Reply:
     if key != form.key:
         await require_unambiguous(exchange, head.bucket, form.key)
     headers = await _convert_fields(form)
-    check_offered(headers)
+    reject_unsupported_headers(headers)
     upload = replace(exchange, head=replace(head, key=key, headers=headers))
     plan = PayloadPlan(framing=Framing.PLAIN, length=None, sha256=None, declared=read_digests(headers), trailers=False)
     body = exchange.body_from(file, plan)
@@ -149,7 +149,7 @@ async def _convert_fields(form: Form) -> dict[str, str]:
     if "acl" in form.fields:
         headers["x-amz-acl"] = form.fields["acl"]
     if "tagging" in form.fields:
-        tags = await in_turns(read_tags(form.fields["tagging"].encode(), OBJECT_TAGS_MAX))
+        tags = await run_in_steps(read_tags(form.fields["tagging"].encode(), OBJECT_TAGS_MAX))
         headers["x-amz-tagging"] = encode_tags(tags).decode()
     return headers
 
@@ -168,7 +168,7 @@ def _build_reply(exchange: Exchange, form: Form, info: ObjectInfo) -> Reply:
         "Location": exchange.url_of(info.key),
         **(checksum_headers(info.checksum) if info.checksum is not None else {}),
         **encryption_headers(info.encryption, form.fields, info.headers.kms),
-        **written_headers(info.version),
+        **new_version_headers(info.version),
     }
     target = form.fields.get("success_action_redirect") or form.fields.get("redirect", "")
     if location := redirect_url(target, {"bucket": info.bucket, "key": info.key, "etag": headers["ETag"]}):

@@ -51,7 +51,7 @@ async def handle_get(exchange: Exchange) -> Reply:
     if setting == "versioning":
         return xml_reply(versioning_document(info.versioning))
     if setting == "encryption":
-        options = decode_options(await exchange.kept_document(ENCRYPTION_OPTIONS))
+        options = decode_options(await exchange.read_document(ENCRYPTION_OPTIONS))
         if info.encryption.mode is EncryptionMode.NONE and options.blocks_customer_keys is None:
             raise NotFound(
                 "s3.no_encryption", "The server side encryption configuration was not found", bucket=info.name
@@ -62,7 +62,7 @@ async def handle_get(exchange: Exchange) -> Reply:
 
 async def handle_put_versioning(exchange: Exchange) -> Reply:
     """PUT /bucket?versioning: PutBucketVersioning."""
-    versioning = await exchange.document(read_versioning, DOCUMENT_BYTES_MAX)
+    versioning = await exchange.parse_body(read_versioning, DOCUMENT_BYTES_MAX)
     await exchange.objects.set_versioning(
         exchange.caller, exchange.head.bucket, versioning, deadline=exchange.deadline()
     )
@@ -71,7 +71,7 @@ async def handle_put_versioning(exchange: Exchange) -> Reply:
 
 async def handle_put_encryption(exchange: Exchange) -> Reply:
     """PUT /bucket?encryption: PutBucketEncryption. Source: AWS PutBucketEncryption."""
-    encryption, options = await exchange.document(read_bucket_encryption, DOCUMENT_BYTES_MAX)
+    encryption, options = await exchange.parse_body(read_bucket_encryption, DOCUMENT_BYTES_MAX)
     await exchange.objects.set_bucket_at_rest(
         exchange.caller, exchange.head.bucket, encryption=encryption, options=options, deadline=exchange.deadline()
     )
@@ -101,7 +101,7 @@ async def handle_get_replication(exchange: Exchange) -> Reply:
 async def handle_put_replication(exchange: Exchange) -> Reply:
     """Answers PutBucketReplication."""
     bucket = exchange.head.bucket
-    rules = await exchange.document(partial(read_destinations, bucket=bucket), REPLICATION_BYTES_MAX)
+    rules = await exchange.parse_body(partial(read_destinations, bucket=bucket), REPLICATION_BYTES_MAX)
     await exchange.objects.set_destinations(exchange.caller, bucket, rules, deadline=exchange.deadline())
     return Reply(status=200)
 

@@ -17,8 +17,8 @@ from dwd.meta.core.control.documents import OBJECT_LOCK
 from dwd.objects.access.acl import AclSpec, Canned
 from dwd.objects.access.actions import Action
 from dwd.objects.core.object_lock import LockRule, encode_rule
-from dwd.objects.s3protocol.xml_read import children, malformed, parse_document, text_of
-from dwd.runtime.turns import in_turns
+from dwd.objects.s3protocol.xml_read import children, malformed_xml, parse_document, text_of
+from dwd.runtime.turns import run_in_steps
 
 _LOCKING = (Action.PUT_BUCKET_VERSIONING, Action.PUT_BUCKET_OBJECT_LOCK_CONFIGURATION)
 _NAMESPACE = "x-amz-bucket-namespace"
@@ -33,7 +33,7 @@ async def handle_list(exchange: Exchange) -> Reply:
     """GET /: ListBuckets. Source: AWS ListBuckets."""
     query = read_buckets_query(exchange.head.query, exchange.options.region)
     buckets = await exchange.objects.buckets(exchange.caller, deadline=exchange.deadline())
-    return xml_reply(await in_turns(buckets_document(query, buckets, exchange.caller.user)))
+    return xml_reply(await run_in_steps(buckets_document(query, buckets, exchange.caller.user)))
 
 
 async def handle_head(exchange: Exchange) -> Reply:
@@ -53,7 +53,7 @@ async def handle_put(exchange: Exchange) -> Reply:
     bucket = exchange.head.bucket
     if exchange.head.headers.get(_NAMESPACE, "global") != "global":
         raise InvalidArgument("s3.not_implemented", "Only the global namespace is supported.", header=_NAMESPACE)
-    location, tags = await exchange.document(_read_configuration, TAGGING_BYTES_MAX)
+    location, tags = await exchange.parse_body(_read_configuration, TAGGING_BYTES_MAX)
     if location and location != exchange.options.region and not exchange.options.any_region:
         raise InvalidArgument(
             "s3.illegal_location",
@@ -76,14 +76,14 @@ async def handle_put(exchange: Exchange) -> Reply:
         if error.code != "objects.bucket_owned_by_you" or exchange.options.region != FIRST_REGION:
             raise
         await _require_same_access(exchange, acl)
-        if tags and await exchange.kept_document(TAGGING) not in {b"", tags}:
+        if tags and await exchange.read_document(TAGGING) not in {b"", tags}:
             raise
         if ownership is not None:
             await exchange.access.set_ownership(exchange.caller, bucket, ownership, deadline=exchange.deadline())
     if locks:
         await _enable_locks(exchange)
     if tags:
-        await exchange.keep_document(TAGGING, tags)
+        await exchange.store_document(TAGGING, tags)
     return Reply(headers={"Location": f"/{bucket}"})
 
 
@@ -92,7 +92,7 @@ async def _enable_locks(exchange: Exchange) -> None:
     caller, bucket = exchange.caller, exchange.head.bucket
     if not (await exchange.objects.bucket(caller, bucket, action=None, deadline=exchange.deadline())).locks:
         await exchange.objects.set_versioning(caller, bucket, Versioning.ENABLED, deadline=exchange.deadline())
-        await exchange.keep_document(OBJECT_LOCK, encode_rule(LockRule()))
+        await exchange.store_document(OBJECT_LOCK, encode_rule(LockRule()))
 
 
 async def _require_same_access(exchange: Exchange, requested: AclSpec | None) -> None:
@@ -114,6 +114,8 @@ def _read_configuration(data: bytes) -> Work[tuple[str, bytes]]:
     tree = yield from parse_document(data, "CreateBucketConfiguration")
     sets = children(tree, "Tags")
     if len(sets) > 1 or any(child.children and child.name != "Tags" for child in tree.children):
-        raise malformed("only LocationConstraint and one Tags element are allowed; directory buckets are not supported")
+        raise malformed_xml(
+            "only LocationConstraint and one Tags element are allowed; directory buckets are not supported"
+        )
     tags = tags_of(sets[0], BUCKET_TAGS_MAX) if sets else {}
     return (text_of(tree, "LocationConstraint") or "").strip(), encode_tags(tags)

@@ -11,7 +11,7 @@ from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.api.s3.minio.listing_metadata import read_metadata, wants_metadata
 from dwd.objects.access.actions import Action
 from dwd.objects.values import ListPage, UploadPage, VersionPage
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 _EMPTY_PAGE = VersionPage(versions=(), prefixes=(), truncated=False, next_key="", next_version="")
 
@@ -26,7 +26,7 @@ async def handle_objects(exchange: Exchange) -> Reply:
         user = (await exchange.objects.bucket(exchange.caller, query.wanted.bucket, deadline=exchange.deadline())).owner
     page = await _fetch_page(exchange, query)
     metadata = await read_metadata(exchange, page.objects) if wants_metadata(exchange.head) else None
-    return xml_reply(await in_turns(list_document(query, page, user, restores=restores, metadata=metadata)))
+    return xml_reply(await run_in_steps(list_document(query, page, user, restores=restores, metadata=metadata)))
 
 
 async def handle_versions(exchange: Exchange) -> Reply:
@@ -43,7 +43,9 @@ async def handle_versions(exchange: Exchange) -> Reply:
     if wants_metadata(exchange.head):
         listed = [version.object for version in page.versions if not version.marker]
         metadata = await read_metadata(exchange, listed, by_version=True)
-    return xml_reply(await in_turns(versions_document(query, page, info.owner, restores=restores, metadata=metadata)))
+    return xml_reply(
+        await run_in_steps(versions_document(query, page, info.owner, restores=restores, metadata=metadata))
+    )
 
 
 async def handle_uploads(exchange: Exchange) -> Reply:
@@ -66,7 +68,7 @@ async def handle_uploads(exchange: Exchange) -> Reply:
             deadline=exchange.deadline(),
         )
     headers = {"x-dwd-missing-regions": ",".join(page.missing_regions)} if page.missing_regions else None
-    return xml_reply(await in_turns(uploads_document(bucket, query, page)), headers)
+    return xml_reply(await run_in_steps(uploads_document(bucket, query, page)), headers)
 
 
 async def _fetch_page(exchange: Exchange, query: ListQuery) -> ListPage:

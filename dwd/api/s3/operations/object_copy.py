@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dwd.api.s3.core.access_lines import Touched
 from dwd.api.s3.core.access_lists import read_acl_headers
-from dwd.api.s3.core.conditions import write_precondition
+from dwd.api.s3.core.conditions import parse_write_condition
 from dwd.api.s3.core.copy_source import read_copy_source, replaces_metadata
 from dwd.api.s3.core.digest_headers import parse_kind
 from dwd.api.s3.core.documents import copy_result
@@ -13,7 +13,7 @@ from dwd.api.s3.core.lifecycle import expiry_headers
 from dwd.api.s3.core.object_headers import REDIRECT
 from dwd.api.s3.core.payload import PUT_BYTES_MAX
 from dwd.api.s3.core.storage_classes import HEADER
-from dwd.api.s3.core.versions import written_headers
+from dwd.api.s3.core.versions import new_version_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.api.s3.minio.keys import resolve_source
 from dwd.api.s3.operations.write_headers import copy_headers, encryption_of
@@ -37,7 +37,7 @@ async def handle(exchange: Exchange) -> Reply:
             "This copy request is illegal because it is trying to copy an object to itself without changing the "
             "object's metadata, storage class, website redirect location or encryption attributes.",
         )
-    async with exchange.part(Effect.READ, source.bucket, source.key, source.version):
+    async with exchange.guard_object(Effect.READ, source.bucket, source.key, source.version):
         info = await exchange.objects.copy(
             exchange.caller,
             source,
@@ -45,7 +45,7 @@ async def handle(exchange: Exchange) -> Reply:
             head.key,
             headers=copy_headers(exchange),
             checksum=None if algorithm is None else parse_kind(algorithm, "x-amz-checksum-algorithm"),
-            precondition=write_precondition(head.headers),
+            precondition=parse_write_condition(head.headers),
             encryption=encryption,
             acl=read_acl_headers(head.headers),
             deadline=exchange.deadline(PUT_BYTES_MAX),
@@ -54,7 +54,7 @@ async def handle(exchange: Exchange) -> Reply:
         copy_result("CopyObjectResult", info.etag, info.modified_unix_ms, info.checksum),
         {
             **encryption_headers(info.encryption, head.headers, info.headers.kms),
-            **written_headers(info.version),
+            **new_version_headers(info.version),
             **expiry_headers(exchange.objects.expiry(info)),
             **({"x-amz-copy-source-version-id": source.version} if source.version else {}),
         },

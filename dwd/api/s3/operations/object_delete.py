@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from dwd.api.s3.core.access_lines import Touched
 from dwd.api.s3.core.batch_delete import DOCUMENT_BYTES_MAX, DeleteItem, Outcome, batch_document, read_batch
-from dwd.api.s3.core.conditions import delete_condition, write_precondition
+from dwd.api.s3.core.conditions import parse_delete_condition, parse_write_condition
 from dwd.api.s3.core.versions import bypasses_governance, deletion_headers
 from dwd.api.s3.errors import s3_error
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
@@ -17,7 +17,7 @@ from dwd.net.middleware.request import Effect
 from dwd.objects.core.names import KEY
 from dwd.objects.values import Deletion, Precondition
 from dwd.runtime.concurrency import for_each_concurrent
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 AT_ONCE = 32
 
@@ -25,7 +25,7 @@ AT_ONCE = 32
 async def handle(exchange: Exchange) -> Reply:
     head = exchange.head
     version = head.query.get("versionId", "")
-    condition = delete_condition(head.headers, version=version)
+    condition = parse_delete_condition(head.headers, version=version)
     if condition is not None:
         deletion = await exchange.objects.delete_seen(
             exchange.caller,
@@ -50,7 +50,7 @@ async def handle(exchange: Exchange) -> Reply:
             exchange.caller,
             head.bucket,
             head.key,
-            precondition=write_precondition(head.headers),
+            precondition=parse_write_condition(head.headers),
             deadline=exchange.deadline(),
         )
     return Reply(status=204, headers=deletion_headers(deletion.version, marker=deletion.marker))
@@ -61,7 +61,7 @@ async def handle_batch(exchange: Exchange) -> Reply:
 
     Keys are deleted a few at a time: each is a separate Raft command, and the log batches them.
     """
-    batch = await exchange.document(read_batch, DOCUMENT_BYTES_MAX)
+    batch = await exchange.parse_body(read_batch, DOCUMENT_BYTES_MAX)
     # Each key is authorized separately.
     await exchange.objects.bucket(exchange.caller, exchange.head.bucket, action=None, deadline=exchange.deadline())
     outcomes: list[Outcome | None] = [None] * len(batch.items)
@@ -77,14 +77,14 @@ async def handle_batch(exchange: Exchange) -> Reply:
         )
         for result in results
     ]
-    return xml_reply(await in_turns(batch_document(results, quiet=batch.quiet)), touched=touched)
+    return xml_reply(await run_in_steps(batch_document(results, quiet=batch.quiet)), touched=touched)
 
 
 async def _delete_one(exchange: Exchange, item: DeleteItem) -> Outcome:
     try:
         KEY.check(item.key)
         key = resolve_key(exchange.objects, exchange.head.bucket, item.key)
-        async with exchange.part(Effect.DELETE, exchange.head.bucket, key, item.version):
+        async with exchange.guard_object(Effect.DELETE, exchange.head.bucket, key, item.version):
             if key != item.key:
                 await require_unambiguous(exchange, exchange.head.bucket, item.key, item.version)
             deletion = await _delete(exchange, item if key == item.key else replace(item, key=key))

@@ -12,7 +12,7 @@ from dwd.api.s3.object_read import apply_if_range, not_modified, open_object
 from dwd.api.s3.operations.read_headers import read_selection, reply_headers
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3protocol.dates import http_date
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 
 async def handle(exchange: Exchange) -> Reply:
@@ -28,7 +28,7 @@ async def handle(exchange: Exchange) -> Reply:
             version=selection.version,
             deadline=exchange.deadline(),
         )
-        if conditions.judge(info) is ReadResult.NOT_MODIFIED:
+        if conditions.evaluate(info) is ReadResult.NOT_MODIFIED:
             return not_modified(info)
         span, checksum = ByteRange(start=0, end=info.size), info.checksum
     else:
@@ -59,6 +59,6 @@ async def handle_attributes(exchange: Exchange) -> Reply:
     )
     modified = http_date(attributes.object.modified_unix_ms // 1_000)
     return xml_reply(
-        await in_turns(attributes_document(query, attributes)),
+        await run_in_steps(attributes_document(query, attributes)),
         {"Last-Modified": modified, **version_headers(attributes.object.version)},
     )

@@ -24,7 +24,7 @@ DOCUMENT_BYTES_MAX = 16 * KIB
 
 async def handle_get_configuration(exchange: Exchange) -> Reply:
     """GET /bucket?object-lock: GetObjectLockConfiguration."""
-    rule = decode_rule(await exchange.kept_document(OBJECT_LOCK))
+    rule = decode_rule(await exchange.read_document(OBJECT_LOCK))
     if rule is None:
         raise NotFound(
             "s3.no_object_lock", "Object Lock configuration does not exist for this bucket", bucket=exchange.head.bucket
@@ -34,8 +34,8 @@ async def handle_get_configuration(exchange: Exchange) -> Reply:
 
 async def handle_put_configuration(exchange: Exchange) -> Reply:
     """PUT /bucket?object-lock: PutObjectLockConfiguration."""
-    rule = await exchange.document(read_rule, DOCUMENT_BYTES_MAX)
-    await exchange.keep_document(OBJECT_LOCK, encode_rule(rule))
+    rule = await exchange.parse_body(read_rule, DOCUMENT_BYTES_MAX)
+    await exchange.store_document(OBJECT_LOCK, encode_rule(rule))
     return Reply()
 
 
@@ -54,12 +54,12 @@ async def handle_get_hold(exchange: Exchange) -> Reply:
 
 async def handle_put_retention(exchange: Exchange) -> Reply:
     """Handles PutObjectRetention."""
-    return await _set_lock(exchange, retention=await exchange.document(read_retention, DOCUMENT_BYTES_MAX))
+    return await _set_lock(exchange, retention=await exchange.parse_body(read_retention, DOCUMENT_BYTES_MAX))
 
 
 async def handle_put_hold(exchange: Exchange) -> Reply:
     """Handles PutObjectLegalHold."""
-    return await _set_lock(exchange, hold=await exchange.document(read_hold, DOCUMENT_BYTES_MAX))
+    return await _set_lock(exchange, hold=await exchange.parse_body(read_hold, DOCUMENT_BYTES_MAX))
 
 
 async def _read_lock(exchange: Exchange, action: Action) -> Lock:

@@ -15,7 +15,7 @@ DOCUMENT_BYTES_MAX = 64 * KIB
 
 
 async def handle(exchange: Exchange) -> Reply:
-    days = await exchange.document(read_restore, DOCUMENT_BYTES_MAX)
+    days = await exchange.parse_body(read_restore, DOCUMENT_BYTES_MAX)
     info = await exchange.look(Action.RESTORE_OBJECT)
     if info.headers.storage_class not in ARCHIVES:
         raise Conflict("s3.not_archived", "Restore is not allowed for the object's current storage class")

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from dwd.api.s3.core.access_lists import read_acl_headers
-from dwd.api.s3.core.conditions import write_precondition
+from dwd.api.s3.core.conditions import parse_write_condition
 from dwd.api.s3.core.digest_headers import checksum_headers
 from dwd.api.s3.core.encryption import encryption_headers
 from dwd.api.s3.core.lifecycle import expiry_headers
 from dwd.api.s3.core.storage_classes import class_headers
-from dwd.api.s3.core.versions import written_headers
+from dwd.api.s3.core.versions import new_version_headers
 from dwd.api.s3.exchange import Exchange, Reply
 from dwd.api.s3.operations.write_headers import encryption_of, upload_headers
 
@@ -22,7 +22,7 @@ async def handle(exchange: Exchange) -> Reply:
         head.key,
         body,
         headers=upload_headers(exchange),
-        precondition=write_precondition(head.headers),
+        precondition=parse_write_condition(head.headers),
         encryption=await encryption_of(exchange),
         acl=read_acl_headers(head.headers),
         deadline=exchange.deadline(body.bytes_max),
@@ -31,7 +31,7 @@ async def handle(exchange: Exchange) -> Reply:
     headers = {
         "ETag": f'"{info.etag}"',
         **encryption_headers(info.encryption, head.headers, info.headers.kms),
-        **written_headers(info.version),
+        **new_version_headers(info.version),
         **class_headers(info.headers),
         **expiry_headers(exchange.objects.expiry(info)),
     }

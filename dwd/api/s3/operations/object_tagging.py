@@ -23,7 +23,7 @@ async def handle_get(exchange: Exchange) -> Reply:
 
 
 async def handle_put(exchange: Exchange) -> Reply:
-    tags = await exchange.document(partial(read_tags, tags_max=OBJECT_TAGS_MAX), DOCUMENT_BYTES_MAX)
+    tags = await exchange.parse_body(partial(read_tags, tags_max=OBJECT_TAGS_MAX), DOCUMENT_BYTES_MAX)
     return await _replace_tags(exchange, Action.PUT_OBJECT_TAGGING, tags, status=200)
 
 

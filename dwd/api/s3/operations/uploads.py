@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dwd.api.s3.core.access_lines import Touched
 from dwd.api.s3.core.access_lists import read_acl_headers
-from dwd.api.s3.core.conditions import write_precondition
+from dwd.api.s3.core.conditions import parse_write_condition
 from dwd.api.s3.core.copy_source import read_copy_source
-from dwd.api.s3.core.documents import completed, copy_result
+from dwd.api.s3.core.documents import completion_document, copy_result
 from dwd.api.s3.core.encryption import customer_key, encryption_headers, reject_sse_headers
 from dwd.api.s3.core.lifecycle import expiry_headers
 from dwd.api.s3.core.parameters import object_size, page_limit, part_number, whole_number
@@ -16,12 +16,12 @@ from dwd.api.s3.core.uploads import (
     DOCUMENT_BYTES_MAX,
     claims_composite,
     completion_checksum,
-    initiated,
+    initiation_document,
     parts_document,
     read_completion,
     upload_checksum,
 )
-from dwd.api.s3.core.versions import written_headers
+from dwd.api.s3.core.versions import new_version_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.api.s3.minio.keys import resolve_source
 from dwd.api.s3.operations.write_headers import encryption_of, upload_headers
@@ -29,7 +29,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.net.middleware.request import Effect
 from dwd.objects.s3protocol.checksums import HEADER_OF
 from dwd.objects.values import Claim
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 
 async def handle_create(exchange: Exchange) -> Reply:
@@ -51,7 +51,7 @@ async def handle_create(exchange: Exchange) -> Reply:
     if kind is not None:
         headers["x-amz-checksum-algorithm"] = kind.value
         headers["x-amz-checksum-type"] = "COMPOSITE" if composite else "FULL_OBJECT"
-    return xml_reply(initiated(info), headers)
+    return xml_reply(initiation_document(info), headers)
 
 
 async def handle_put_part(exchange: Exchange) -> Reply:
@@ -82,7 +82,7 @@ async def handle_copy_part(exchange: Exchange) -> Reply:
     reject_sse_headers(head.headers)
     number = part_number(head.query.get("partNumber", ""))
     source = await resolve_source(exchange, read_copy_source(head.headers, secure=exchange.secure))
-    async with exchange.part(Effect.READ, source.bucket, source.key, source.version):
+    async with exchange.guard_object(Effect.READ, source.bucket, source.key, source.version):
         part = await exchange.objects.copy_part(
             exchange.caller,
             source,
@@ -117,14 +117,14 @@ async def handle_list_parts(exchange: Exchange) -> Reply:
         deadline=exchange.deadline(),
     )
     document = parts_document(page, after=after, limit=limit)
-    return xml_reply(await in_turns(document))
+    return xml_reply(await run_in_steps(document))
 
 
 async def handle_complete(exchange: Exchange) -> Reply:
     """POST /bucket/key?uploadId: CompleteMultipartUpload. Source: AWS CompleteMultipartUpload."""
     head = exchange.head
     # Here x-amz-checksum-* covers the whole object, not this document.
-    parts = await exchange.document(read_completion, DOCUMENT_BYTES_MAX, own_checksum=False)
+    parts = await exchange.parse_body(read_completion, DOCUMENT_BYTES_MAX, own_checksum=False)
     info = await exchange.objects.complete_upload(
         exchange.caller,
         head.bucket,
@@ -137,15 +137,15 @@ async def handle_complete(exchange: Exchange) -> Reply:
             size=object_size(head.headers),
             customer_key=customer_key(head.headers, secure=exchange.secure),
         ),
-        precondition=write_precondition(head.headers),
+        precondition=parse_write_condition(head.headers),
         deadline=exchange.deadline(),
     )
     headers = {
         **encryption_headers(info.encryption, {}, info.headers.kms),
-        **written_headers(info.version),
+        **new_version_headers(info.version),
         **expiry_headers(exchange.objects.expiry(info)),
     }
-    return xml_reply(completed(exchange.url_of(head.key), info), headers)
+    return xml_reply(completion_document(exchange.url_of(head.key), info), headers)
 
 
 async def handle_abort(exchange: Exchange) -> Reply:

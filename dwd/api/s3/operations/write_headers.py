@@ -8,21 +8,21 @@ from dataclasses import replace
 from dwd.api.s3.core.copy_source import replaces_metadata, replaces_tags
 from dwd.api.s3.core.encryption import wanted_encryption, wanted_kms_options
 from dwd.api.s3.core.object_headers import read_object_headers
-from dwd.api.s3.core.object_lock import header_lock
-from dwd.api.s3.core.storage_classes import wanted_class
+from dwd.api.s3.core.object_lock import parse_lock_headers
+from dwd.api.s3.core.storage_classes import parse_storage_class
 from dwd.api.s3.core.tagging import header_tags
 from dwd.api.s3.exchange import Exchange
 from dwd.base.errors import InvalidArgument
 from dwd.objects.access.actions import Action
 from dwd.objects.encryption import Encryption
-from dwd.objects.values import ObjectHeaders, as_copied
+from dwd.objects.values import ObjectHeaders, inherit_headers
 
 
 def upload_headers(exchange: Exchange) -> ObjectHeaders:
     """Returns the headers to store with a single or multipart upload. Raises InvalidArgument."""
     headers = exchange.head.headers
-    metadata, tags, storage_class = read_object_headers(headers), header_tags(headers), wanted_class(headers)
-    lock, kms = header_lock(headers, exchange.clock.unix_ms()), wanted_kms_options(headers)
+    metadata, tags, storage_class = read_object_headers(headers), header_tags(headers), parse_storage_class(headers)
+    lock, kms = parse_lock_headers(headers, exchange.clock.unix_ms()), wanted_kms_options(headers)
     if tags or storage_class or lock or kms:
         return replace(metadata, tags=tags, storage_class=storage_class, lock=lock, kms=kms)
     return metadata
@@ -34,7 +34,7 @@ def copy_headers(exchange: Exchange) -> Callable[[ObjectHeaders], ObjectHeaders]
     new_metadata, new_tags = replaces_metadata(exchange.head.headers), replaces_tags(exchange.head.headers)
 
     def apply_directives(source: ObjectHeaders) -> ObjectHeaders:
-        copied = as_copied(source)
+        copied = inherit_headers(source)
         base = requested if new_metadata else copied
         tags = requested.tags if new_tags else copied.tags
         return replace(base, tags=tags, lock=requested.lock, storage_class=requested.storage_class, kms=requested.kms)

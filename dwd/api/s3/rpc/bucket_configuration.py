@@ -26,7 +26,7 @@ from dwd.objects.ports import Objects
 from dwd.objects.values import Caller
 from dwd.pb.admin.v1 import bucket_configuration_pb2 as pb
 from dwd.pb.admin.v1 import bucket_configuration_pb2_grpc
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 CORS = "cors"
 BYTES_MAX = {
@@ -67,7 +67,7 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
     async def SetBucketPolicy(self, request: pb.SetBucketPolicyRequest, context: object) -> pb.BucketConfigurationInfo:
         access, bucket = self._objects.access, request.bucket
         if document := request.document.strip().encode():
-            if request.allow_public and is_public_policy(await in_turns(read_policy(document, bucket))):
+            if request.allow_public and is_public_policy(await run_in_steps(read_policy(document, bucket))):
                 with suppress(PermissionDenied):  # the block stays if anything else is wrong
                     await access.set_policy(self._caller, bucket, document, deadline=self._deadline())
                 await self._allow_public_policy(bucket)
@@ -80,7 +80,7 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
         document = request.document.strip().encode()
         try:
             if request.kind in {"policy", "iam-policy"}:
-                policy = await in_turns(read_policy(document, request.bucket if request.kind == "policy" else None))
+                policy = await run_in_steps(read_policy(document, request.bucket if request.kind == "policy" else None))
                 return pb.CheckDocumentReply(public=request.kind == "policy" and is_public_policy(policy))
             proposed = await _validate_and_encode(request.kind, document)
         except InvalidArgument as error:
@@ -131,7 +131,7 @@ async def _render_xml(kind: str, stored: bytes) -> bytes:
     if not stored:
         return b""
     if kind == LIFECYCLE:
-        return await in_turns(lifecycle_document(lifecycle_rules.decode_rules(stored)))
+        return await run_in_steps(lifecycle_document(lifecycle_rules.decode_rules(stored)))
     return cors.rules_document(cors.decode_rules(stored)) if kind == CORS else tags_document(decode_tags(stored))
 
 
@@ -152,13 +152,13 @@ async def _validate_and_encode(kind: str, document: bytes) -> bytes:
 
 async def _encode_document(kind: str, document: bytes) -> bytes:
     if kind == VERSIONING:
-        return ENABLED if await in_turns(read_versioning(document)) is Versioning.ENABLED else SUSPENDED
+        return ENABLED if await run_in_steps(read_versioning(document)) is Versioning.ENABLED else SUSPENDED
     if kind == OBJECT_LOCK:
-        return object_lock.encode_rule(await in_turns(read_rule(document)))
+        return object_lock.encode_rule(await run_in_steps(read_rule(document)))
     if not document or kind == MIGRATION:
         return document
     if kind == LIFECYCLE:
-        return lifecycle_rules.encode_rules(lifecycle_rules.Rules(rules=await in_turns(read_lifecycle(document))))
+        return lifecycle_rules.encode_rules(lifecycle_rules.Rules(rules=await run_in_steps(read_lifecycle(document))))
     if kind == CORS:
-        return cors.encode_rules(await in_turns(cors.read_rules(document)))
-    return encode_tags(dict(sorted((await in_turns(read_tags(document, BUCKET_TAGS_MAX))).items())))
+        return cors.encode_rules(await run_in_steps(cors.read_rules(document)))
+    return encode_tags(dict(sorted((await run_in_steps(read_tags(document, BUCKET_TAGS_MAX))).items())))

@@ -16,7 +16,7 @@ from dwd.api.s3.telemetry import AccessRecord
 from dwd.base.errors import DwError, InvalidArgument, OutcomeUnknown, PermissionDenied, Unavailable
 from dwd.base.regions import Federation, Region
 from dwd.base.units import KIB
-from dwd.base.upload_ids import other_home
+from dwd.base.upload_ids import find_upload_region
 from dwd.net.http.proxies import Sender
 from dwd.net.rpc.exchange.carrier import Carrier
 from dwd.pb.federation.v1 import forwarding_pb2 as pb
@@ -48,7 +48,7 @@ class Forwarding:
         links.serve_stream(FORWARD, self._answer)
 
     def home_of(self, head: RequestHead) -> Region | None:
-        return other_home(head.query[UPLOAD_ID], self._federation()) if UPLOAD_ID in head.query else None
+        return find_upload_region(head.query[UPLOAD_ID], self._federation()) if UPLOAD_ID in head.query else None
 
     async def forward(self, home: Region, head: RequestHead, body: BodySource, record: AccessRecord) -> Reply:
         request = pb.ForwardedRequest(

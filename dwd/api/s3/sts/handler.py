@@ -22,7 +22,7 @@ async def handle_sts(exchange: Exchange) -> Reply:
     action, session_request = parameters["Action"], documents.session_request(parameters)
     request.action = action
     if action == documents.WEB_IDENTITY:
-        issued = await (await exchange.issuer()).for_web_identity(
+        issued = await (await exchange.issuer()).issue_for_web_identity(
             parameters.get("WebIdentityToken", ""), session_request
         )
         request.who, request.credential = issued.session.web_identity, issued.access_key
@@ -32,7 +32,7 @@ async def handle_sts(exchange: Exchange) -> Reply:
         await exchange.middleware.admit(request)
         if action == "GetCallerIdentity":
             return _build_reply(action, documents.identity_result(origin.caller.user, origin.session), request.id)
-        issued = await (await exchange.issuer()).for_key(origin, session_request)
+        issued = await (await exchange.issuer()).issue_for_key(origin, session_request)
     request.effect, request.notes = Effect.SIGN_IN, issued.session.describe(issued.access_key)
     return _build_reply(action, documents.session_result(issued), request.id)
 

@@ -15,7 +15,7 @@ from dwd.base.json_form import from_json
 from dwd.base.work import Work
 from dwd.objects.core.names import KEY
 from dwd.objects.s3protocol.encoding import encode
-from dwd.objects.s3protocol.xml_read import Element, children, malformed, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import Element, children, malformed_xml, parse_document, text_of
 from dwd.objects.s3protocol.xml_write import document, element
 
 KIND = "website"
@@ -137,7 +137,7 @@ def _read_fields(tree: Element, name: str, known: Collection[str]) -> Fields:
 def _require_known(tree: Element, known: Collection[str]) -> None:
     for child in tree.children:
         if child.name not in known:
-            raise malformed(f"{tree.name} has no element {child.name[:64]}")
+            raise malformed_xml(f"{tree.name} has no element {child.name[:64]}")
 
 
 def _group(name: str, fields: Mapping[str, str]) -> str:

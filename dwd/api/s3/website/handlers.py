@@ -32,16 +32,16 @@ _ABSENT = (NotFound, PermissionDenied)
 
 async def handle_get(exchange: Exchange) -> Reply:
     """GET /bucket?website: GetBucketWebsite."""
-    return xml_reply(website_document(_require_website(exchange, await exchange.kept_document(KIND))))
+    return xml_reply(website_document(_require_website(exchange, await exchange.read_document(KIND))))
 
 
 async def handle_put(exchange: Exchange) -> Reply:
-    await exchange.keep_document(KIND, to_json(await exchange.document(read_website, DOCUMENT_BYTES_MAX)))
+    await exchange.store_document(KIND, to_json(await exchange.parse_body(read_website, DOCUMENT_BYTES_MAX)))
     return Reply()
 
 
 async def handle_delete(exchange: Exchange) -> Reply:
-    await exchange.keep_document(KIND, b"")
+    await exchange.store_document(KIND, b"")
     return Reply(status=204)
 
 
@@ -122,7 +122,7 @@ async def _try_read(exchange: Exchange, key: str, method: str) -> Reply | None:
 
 async def _read(exchange: Exchange, key: str, headers: Mapping[str, str], method: str) -> Reply:
     inner = replace(exchange, head=replace(exchange.head, key=key, headers=headers))
-    async with exchange.part(Effect.READ, inner.head.bucket, key, ""):
+    async with exchange.guard_object(Effect.READ, inner.head.bucket, key, ""):
         return await (object_head.handle if method == "HEAD" else object_get.handle)(inner)
 
 

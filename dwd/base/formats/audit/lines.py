@@ -12,7 +12,7 @@ from dwd.base.formats.audit.events import TEXT_FIELDS, split_event
 from dwd.base.formats.audit.records import Record
 from dwd.base.formats.audit.roots import Root
 from dwd.base.formats.audit.verifier import FORMAT
-from dwd.base.formats.spreadsheets import guarded_csv
+from dwd.base.formats.spreadsheets import escape_csv_formulas
 from dwd.base.ids import ClusterId, hex_id
 from dwd.base.units import format_instant
 
@@ -52,7 +52,7 @@ def csv_line(record: Record) -> str:
     unix_ms, texts = split_event(record.body)
     row = (record.sequence, format_instant(unix_ms), *texts, hex_id(record.node), record.hash.hex())
     csv.writer(line := io.StringIO(), quoting=csv.QUOTE_NONNUMERIC).writerow(row)
-    return guarded_csv(line.getvalue())
+    return escape_csv_formulas(line.getvalue())
 
 
 def _format_line(**fields: object) -> str:

@@ -50,6 +50,6 @@ class Root:
     def digest(self) -> bytes:
         return sha256(self.message).digest()
 
-    def signed_by(self, public_key: bytes) -> bool:
+    def is_signed_by(self, public_key: bytes) -> bool:
         """Tells whether the signature is that of the key, which is given as its 32 raw bytes."""
         return is_signed(public_key, self.signature, self.message)

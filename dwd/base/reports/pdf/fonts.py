@@ -59,7 +59,7 @@ class SystemFonts:
             self._found[text] = next(candidates, None)
         return self._found[text]
 
-    def shaped(self, text: str, path: Path, *, right_to_left: bool) -> Iterator[Cluster]:
+    def shape_text(self, text: str, path: Path, *, right_to_left: bool) -> Iterator[Cluster]:
         """Yields the clusters in the order of reading."""
         font, buffer = self._load_font(path), uharfbuzz.Buffer()
         buffer.add_codepoints([ord(character) for character in text])

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from reportlab.pdfbase.pdfmetrics import stringWidth
 
-from dwd.base.escaping import MODIFIERS, code_points, shows
+from dwd.base.escaping import MODIFIERS, escape_code_points, is_visible_at
 from dwd.base.frozen import frozen
 from dwd.base.reports.pdf.bidi import in_visual_order, levels_of
 from dwd.base.reports.pdf.fonts import EM, Cluster, SystemFonts, script_of
@@ -40,7 +40,7 @@ def width_of(line: Line) -> float:
     return sum(piece.cluster.width for piece in line)
 
 
-def lines_of(text: str, standard: str, fonts: SystemFonts, width: float) -> list[Line]:
+def typeset_lines(text: str, standard: str, fonts: SystemFonts, width: float) -> list[Line]:
     """Returns lines of at most `width` thousandths of the font size, with their pieces from left to right."""
     lines = (line for part in text.split("\n") for line in _wrap_lines(_shape_pieces(part, standard, fonts), width))
     return [in_visual_order(line, lambda piece: piece.level) for line in lines]
@@ -56,9 +56,11 @@ def _shape_pieces(text: str, standard: str, fonts: SystemFonts) -> Iterator[Piec
         for level, group in groupby(zip(run, islice(levels, len(run)), strict=True), lambda pair: pair[1]):
             part = "".join(char for char, _ in group)
             if isinstance(font, Path):
-                yield from (Piece(cluster, "", level) for cluster in fonts.shaped(part, font, right_to_left=level == 1))
+                yield from (
+                    Piece(cluster, "", level) for cluster in fonts.shape_text(part, font, right_to_left=level == 1)
+                )
             elif font == CODE_POINT_FONT:
-                yield from (_make_standard_piece(code_points(char), font) for char in part)
+                yield from (_make_standard_piece(escape_code_points(char), font) for char in part)
             else:
                 yield from (
                     _make_standard_piece(char.translate(_MIRRORED) if level == 1 else char, font, level)
@@ -72,7 +74,7 @@ def _split_by_font(text: str, standard: str, fonts: SystemFonts) -> Iterator[tup
     def font_for(part: str) -> Path | str | None:
         return standard if _is_western(part) else fonts.font_for(part) if MODIFIERS.sub("", part) else None
 
-    for is_visible, positions in groupby(range(len(text)), lambda position: shows(text, position)):
+    for is_visible, positions in groupby(range(len(text)), lambda position: is_visible_at(text, position)):
         part = "".join(text[position] for position in positions)
         if not is_visible:
             yield part, CODE_POINT_FONT

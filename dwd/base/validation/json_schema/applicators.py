@@ -75,14 +75,16 @@ def if_then_else(nodes: Sequence[Node]) -> Part:
     return validate
 
 
-def like(pattern: Pattern) -> Part:
+def match_pattern(pattern: Pattern) -> Part:
     """Implements pattern, which may match any part of a string."""
 
     def validate(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
         text = str(value)
         if validator.step(pattern.steps(text)):
             yield
-        return None if pattern.is_in(text) else Failure(place, "pattern", f"strings that match {pattern.text[:100]}")
+        return (
+            None if pattern.occurs_in(text) else Failure(place, "pattern", f"strings that match {pattern.text[:100]}")
+        )
 
     return validate
 
@@ -119,7 +121,7 @@ class Members:
                 return Failure(place, "propertyNames", failure.allowed)
             if self.like and validator.step(sum(pattern.steps(name) for pattern, _ in self.like)):
                 yield
-            nodes = [node for pattern, node in self.like if pattern.is_in(name)]
+            nodes = [node for pattern, node in self.like if pattern.occurs_in(name)]
             if name in self.named:
                 nodes.append(self.named[name])
             for node in nodes or (self.others,):

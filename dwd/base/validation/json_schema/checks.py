@@ -99,7 +99,7 @@ def _compile_multiple_of(divisor: Json) -> Check:
 
 def _count(keyword: str, kind: type, words: str, *, at_most: bool) -> Callable[[Json], Check]:
     def read(spec: Json) -> Check:
-        limit = whole(spec)
+        limit = require_count(spec)
         if at_most:
             return Check(keyword, f"at most {limit} {words}", kind, lambda value: len(value) <= limit)
         return Check(keyword, f"at least {limit} {words}", kind, lambda value: len(value) >= limit)
@@ -108,7 +108,7 @@ def _count(keyword: str, kind: type, words: str, *, at_most: bool) -> Callable[[
 
 
 def _compile_required(spec: Json) -> Check:
-    names = texts(spec)
+    names = require_strings(spec)
     return Check(
         "required",
         f"objects with {', '.join(names)[:SHOWN_CHARACTERS_MAX]}",
@@ -121,7 +121,7 @@ def _compile_required(spec: Json) -> Check:
 def _compile_dependent_required(spec: Json) -> Check:
     if not isinstance(spec, dict):
         raise Unfit("an object whose values are lists of names")
-    dependencies = {name: _has_all(texts(names)) for name, names in spec.items()}
+    dependencies = {name: _has_all(require_strings(names)) for name, names in spec.items()}
     return Check(
         "dependentRequired",
         "objects that have all dependent properties",
@@ -136,14 +136,14 @@ def _has_all(names: list[str]) -> Callable[[dict[str, Json]], bool]:
     return lambda value: wanted <= value.keys()
 
 
-def whole(given: Json) -> int:
+def require_count(given: Json) -> int:
     """Returns the value as a non-negative integer, or raises Unfit."""
     if not _is_number(given) or given != int(given) or given < 0:
         raise Unfit("a non-negative integer")
     return int(given)
 
 
-def texts(given: Json) -> list[str]:
+def require_strings(given: Json) -> list[str]:
     """Returns the value as a list of strings, or raises Unfit."""
     if not isinstance(given, list) or not all(isinstance(item, str) for item in given):
         raise Unfit("a list of names")

@@ -13,7 +13,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.numbers import parse_number
 from dwd.base.validation.json_read import Json
 from dwd.base.validation.json_schema import applicators
-from dwd.base.validation.json_schema.checks import CHECKS, Unfit, whole
+from dwd.base.validation.json_schema.checks import CHECKS, Unfit, require_count
 from dwd.base.validation.json_schema.validator import Check, Node
 from dwd.base.validation.patterns import Pattern
 from dwd.base.work import Work
@@ -68,10 +68,10 @@ class Reader:
         if isinstance(spec, bool):
             return Node() if spec else Node(checks=[Check("false", "nothing", object, lambda _: False)])
         if not isinstance(spec, dict):
-            raise unfit(place, "a schema must be an object, true or false")
+            raise invalid_schema_error(place, "a schema must be an object, true or false")
         if id(spec) not in self._nodes:
             if len(self._nodes) == NODES_MAX:
-                raise unfit(place, f"a document can contain at most {NODES_MAX:,} schemas")
+                raise invalid_schema_error(place, f"a document can contain at most {NODES_MAX:,} schemas")
             self._nodes[id(spec)] = Node()
             self._unread.append((self._nodes[id(spec)], spec, place))
         return self._nodes[id(spec)]
@@ -83,27 +83,27 @@ class Reader:
                 if keyword in CHECKS:
                     node.check(CHECKS[keyword](value))
             except Unfit as error:
-                raise unfit(f"{place}/{keyword}", f"expected {error}") from None
+                raise invalid_schema_error(f"{place}/{keyword}", f"expected {error}") from None
         if "pattern" in spec:
-            node.parts.append((str, applicators.like(_compile_pattern(spec["pattern"], f"{place}/pattern"))))
+            node.parts.append((str, applicators.match_pattern(_compile_pattern(spec["pattern"], f"{place}/pattern"))))
         self._compile_applicators(node, spec, place)
         self._members(node, spec, place)
         self._compile_items(node, spec, place)
 
     def _refuse_unknown(self, spec: Given, place: str) -> None:
         if spec.get("$schema", DIALECT) != DIALECT:
-            raise unfit(
+            raise invalid_schema_error(
                 place, f"$schema must be {DIALECT}", hint="for most schemas of other drafts, changing $schema is enough"
             )
         if "$id" in spec and spec is not self._document:
-            raise unfit(place, "$id is allowed only at the top level")
+            raise invalid_schema_error(place, "$id is allowed only at the top level")
         for keyword in spec:
             if keyword not in _KNOWN and not keyword.startswith("x-"):
                 similar = difflib.get_close_matches(keyword, _KNOWN, n=1)
                 hint = f"did you mean {similar[0]}?" if similar else "start custom keywords with x-"
-                raise unfit(place, f"unsupported keyword {keyword[:64]!r}", hint=hint)
+                raise invalid_schema_error(place, f"unsupported keyword {keyword[:64]!r}", hint=hint)
             if keyword in _REQUIRES and _REQUIRES[keyword] not in spec:
-                raise unfit(place, f"{keyword} has no effect without {_REQUIRES[keyword]}")
+                raise invalid_schema_error(place, f"{keyword} has no effect without {_REQUIRES[keyword]}")
 
     def _compile_applicators(self, node: Node, spec: Given, place: str) -> None:
         """Compiles the keywords that apply subschemas to the value itself."""
@@ -136,7 +136,7 @@ class Reader:
 
     def _compile_items(self, node: Node, spec: Given, place: str) -> None:
         if isinstance(spec.get("items"), list):
-            raise unfit(f"{place}/items", "use prefixItems for a list of schemas")
+            raise invalid_schema_error(f"{place}/items", "use prefixItems for a list of schemas")
         if "prefixItems" in spec or "items" in spec:
             first = self._read_list(spec, "prefixItems", place) if "prefixItems" in spec else []
             others = self._node(spec.get("items", True), f"{place}/items")
@@ -144,26 +144,28 @@ class Reader:
         if "contains" in spec:
             wanted = self._node(spec["contains"], f"{place}/contains")
             try:
-                at_least = whole(spec.get("minContains", 1))
-                at_most = whole(spec["maxContains"]) if "maxContains" in spec else None
+                at_least = require_count(spec.get("minContains", 1))
+                at_most = require_count(spec["maxContains"]) if "maxContains" in spec else None
             except Unfit as error:
-                raise unfit(f"{place}/contains", f"minContains and maxContains must be {error}") from None
+                raise invalid_schema_error(
+                    f"{place}/contains", f"minContains and maxContains must be {error}"
+                ) from None
             node.parts.append((list, applicators.contains(wanted, at_least, at_most)))
         if not isinstance(spec.get("uniqueItems", False), bool):
-            raise unfit(f"{place}/uniqueItems", "expected true or false")
+            raise invalid_schema_error(f"{place}/uniqueItems", "expected true or false")
         if spec.get("uniqueItems"):
             node.parts.append((list, applicators.unique))
 
     def _read_list(self, spec: Given, keyword: str, place: str) -> list[Node]:
         schemas = spec[keyword]
         if not isinstance(schemas, list) or not schemas:
-            raise unfit(f"{place}/{keyword}", "expected a list of schemas")
+            raise invalid_schema_error(f"{place}/{keyword}", "expected a list of schemas")
         return [self._node(schema, f"{place}/{keyword}/{index}") for index, schema in enumerate(schemas)]
 
     def _read_map(self, spec: Given, keyword: str, place: str) -> dict[str, Node]:
         schemas = spec.get(keyword, {})
         if not isinstance(schemas, dict):
-            raise unfit(f"{place}/{keyword}", "expected an object of schemas")
+            raise invalid_schema_error(f"{place}/{keyword}", "expected an object of schemas")
         return {name: self._node(schema, f"{place}/{keyword}/{name}") for name, schema in schemas.items()}
 
     def _resolve_ref(self, reference: Json, place: str) -> Node:
@@ -171,7 +173,7 @@ class Reader:
         base_id = str(self._document.get("$id", "")) if isinstance(self._document, dict) else ""
         path = str(reference).removeprefix(base_id.removesuffix("#"))
         if not isinstance(reference, str) or not (path == "#" or path.startswith("#/")):
-            raise unfit(place, "$ref must point into the same document, like #/$defs/name")
+            raise invalid_schema_error(place, "$ref must point into the same document, like #/$defs/name")
         target: Json = self._document
         for escaped in unquote(path).split("/")[1:]:
             name = escaped.replace("~1", "/").replace("~0", "~")
@@ -181,7 +183,7 @@ class Reader:
             elif isinstance(target, list) and index is not None and index < len(target):
                 target = target[index]
             else:
-                raise unfit(place, f"$ref target not found: {path[:100]}")
+                raise invalid_schema_error(place, f"$ref target not found: {path[:100]}")
         return self._node(target, path)
 
     def _reject_cycles(self) -> None:
@@ -197,13 +199,13 @@ class Reader:
                     on_path.discard(id(node))
                     done.add(id(node))
                 elif id(successor) in on_path:
-                    raise unfit("#", "circular references")
+                    raise invalid_schema_error("#", "circular references")
                 else:
                     path.append((successor, iter(successor.same_value)))
                     on_path.add(id(successor))
 
 
-def unfit(place: str, why: str, *, hint: str = "") -> InvalidArgument:
+def invalid_schema_error(place: str, why: str, *, hint: str = "") -> InvalidArgument:
     return InvalidArgument(
         "validation.schema",
         f"Invalid schema at {place[:200]}: {why}",
@@ -215,8 +217,8 @@ def unfit(place: str, why: str, *, hint: str = "") -> InvalidArgument:
 
 def _compile_pattern(text: Json, place: str) -> Pattern:
     if not isinstance(text, str):
-        raise unfit(place, "expected a string")
+        raise invalid_schema_error(place, "expected a string")
     try:
         return Pattern(text)
     except InvalidArgument as error:
-        raise unfit(place, error.message, hint=error.hint) from None
+        raise invalid_schema_error(place, error.message, hint=error.hint) from None

@@ -55,7 +55,9 @@ class _Piece:
     scanned: int
 
 
-async def sparse_volume(volumes: Volumes, *, live_share_min: float = LIVE_SHARE, is_quiet: bool = False) -> int | None:
+async def choose_sparse_volume(
+    volumes: Volumes, *, live_share_min: float = LIVE_SHARE, is_quiet: bool = False
+) -> int | None:
     """Returns the volume to compact next, if any. It opens no volume. Raises whatever an append raises.
 
     The newest volume is considered only if the device `is_quiet`, or if `live_share_min` shows that space is short.
@@ -75,7 +77,7 @@ async def sparse_volume(volumes: Volumes, *, live_share_min: float = LIVE_SHARE,
 
 def _measure_volumes(volumes: Volumes, tail: Tail) -> dict[int, tuple[int, int]]:
     """Returns the live and the written bytes of each volume. An older, fully dead one counts as one byte."""
-    uses, sizes = volumes.index.uses(), dict[int, tuple[int, int]]()
+    uses, sizes = volumes.index.get_usage(), dict[int, tuple[int, int]]()
     for segment in volumes.list_segments():
         if segment <= tail.segment:
             use = uses.get(segment)
@@ -178,12 +180,12 @@ class Compaction:
 
     def _read_remaining(self) -> tuple[_Piece, list[tuple[FragmentKey, str]]]:
         volumes, piece, bad = self._volumes, _Piece(copies=[], tombstones=[], scanned=0), []
-        for key, place in volumes.index.lying(self.segment, 0, LEFT_MAX):
+        for key, place in volumes.index.list_in_volume(self.segment, 0, LEFT_MAX):
             piece.scanned += place.bytes
             if volumes.place_of(key) != place:
                 continue
             try:
-                piece.copies.append((key, place, volumes.raw(key, place)))
+                piece.copies.append((key, place, volumes.read_raw(key, place)))
             except Corrupt as error:
                 bad.append((key, error.code))
             if piece.scanned >= self._piece_bytes:
@@ -218,8 +220,8 @@ def _decode_changes(frame: FrameHeader, payload: memoryview) -> list[tuple[Fragm
 
 async def _append(volumes: Volumes, piece: _Piece) -> None:
     """Appends the copies and tombstones that are still valid. The check runs on the event loop, so it cannot race."""
-    copies = [c for c in piece.copies if not volumes.gone(c[0])]
-    tombstones = [key for key in piece.tombstones if not volumes.expected(key)]
+    copies = [c for c in piece.copies if not volumes.has_pending_delete(c[0])]
+    tombstones = [key for key in piece.tombstones if not volumes.has_recent_write(key)]
     frames = [Frame(kind=FRAME_FRAGMENT, group=0, replica=key.index, pieces=(payload,)) for key, _, payload in copies]
     frames.extend(
         Frame(
@@ -232,6 +234,6 @@ async def _append(volumes: Volumes, piece: _Piece) -> None:
 
     def record_moves(positions: Sequence[Position]) -> None:
         for (key, old, _), position in zip(copies, positions, strict=False):
-            volumes.moved(key, old, Place(position.segment, position.offset, old.head, old.length))
+            volumes.record_move(key, old, Place(position.segment, position.offset, old.head, old.length))
 
     await volumes.submit(frames, record_moves)

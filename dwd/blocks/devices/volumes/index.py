@@ -36,8 +36,8 @@ from dwd.base.ids import BLOCK_ID_BYTES, BlockId
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.runtime.failed_syncs import raise_checkpoint_errors, reload_wal, skip_closing_checkpoint
 from dwd.runtime.os_files import OsFiles
-from dwd.runtime.sqlite_errors import short_of
-from dwd.runtime.system_errors import shortage
+from dwd.runtime.sqlite_errors import find_exhaustion_errno
+from dwd.runtime.system_errors import build_shortage_error
 
 FORMATS = (2,)
 """A new index uses the first format. Offline migrations upgrade it (`dwd.features.upgrade.offline`)."""
@@ -84,7 +84,7 @@ class Place:
         return self.head + self.length
 
     @property
-    def copy(self) -> int:
+    def copy_id(self) -> int:
         """A 64-bit id that distinguishes this copy of the fragment from any other on this device."""
         return self.segment << _OFFSET_BITS | self.offset
 
@@ -144,11 +144,11 @@ class FragmentIndex:
             self._cache_place(key, place)
             return place
 
-    def recall(self, key: FragmentKey) -> Place | None:
+    def find_cached(self, key: FragmentKey) -> Place | None:
         """Returns the cached location of a recently used fragment. It never blocks, and any thread may call it."""
         return self._recent.get(key)
 
-    def of_block(self, block: BlockId) -> list[tuple[int, Place]]:
+    def find_by_block(self, block: BlockId) -> list[tuple[int, Place]]:
         with self._lock_database():
             rows: list[Any] = self._db.execute(f"{_ROW} WHERE block = ?", (block,)).fetchall()
             return [(key.index, place) for key, place in map(_decode_entry, rows)]
@@ -162,7 +162,7 @@ class FragmentIndex:
             ).fetchall()
             return [_decode_entry(row) for row in rows]
 
-    def lying(self, segment: int, offset: int, limit: int) -> list[tuple[FragmentKey, Place]]:
+    def list_in_volume(self, segment: int, offset: int, limit: int) -> list[tuple[FragmentKey, Place]]:
         """Returns a volume's fragments in disk order, starting at `offset`."""
         with self._lock_database():
             rows: list[Any] = self._db.execute(
@@ -204,11 +204,11 @@ class FragmentIndex:
                 for key, place in piece:
                     self._cache_place(key, place)
 
-    def drop_lying(self, segment: int, beyond: int) -> int:
+    def drop_truncated(self, segment: int, beyond: int) -> int:
         """Removes the fragments of a truncated volume that extend past `beyond`, and returns their number."""
         truncated: list[tuple[FragmentKey, Place]] = []
         offset = 0
-        while page := self.lying(segment, offset, FLUSH_ROWS_MAX):
+        while page := self.list_in_volume(segment, offset, FLUSH_ROWS_MAX):
             truncated.extend(entry for entry in page if entry[1].end > beyond)
             offset = page[-1][1].offset + 1
         self.flush([(key, None) for key, _ in truncated], None)
@@ -239,7 +239,7 @@ class FragmentIndex:
             self._recent.clear()
             self._db.execute("DELETE FROM fragments; DELETE FROM volumes; DELETE FROM checkpoint")
 
-    def uses(self) -> Mapping[int, VolumeUse]:
+    def get_usage(self) -> Mapping[int, VolumeUse]:
         """Returns the usage of each volume that has live fragments."""
         with self._lock_database():
             return dict(self._load_usage())
@@ -364,9 +364,9 @@ def _translate_errors() -> Iterator[None]:
     except apsw.ReadOnlyError as error:
         raise StorageFailed("storage.failed", f"EROFS while writing the index: {error}", errno="EROFS") from error
     except apsw.Error as error:
-        resource = short_of(error)
+        resource = find_exhaustion_errno(error)
         if resource is not None:
-            raise shortage(resource, "using the fragment index") from error
+            raise build_shortage_error(resource, "using the fragment index") from error
         raise StorageFailed("blocks.index", f"fragment index: {error}") from error
 
 

@@ -32,7 +32,7 @@ class OpenFiles:
         self._lock = threading.Lock()
 
     @contextmanager
-    def reading(self, segment: int) -> Iterator[File]:
+    def open_for_read(self, segment: int) -> Iterator[File]:
         """Yields the volume's file and keeps it open meanwhile. Raises StorageFailed."""
         with self._lock:
             entry = self._open.get(segment)

@@ -24,7 +24,7 @@ from dwd.blocks.devices.volumes.fragment import FRAME_FRAGMENT, FRAME_TOMBSTONE,
 from dwd.blocks.devices.volumes.index import Checkpoint, FragmentIndex, Place
 from dwd.runtime.files import File, Files
 from dwd.runtime.journal.appender import FIRST_TAIL, Tail
-from dwd.runtime.journal.frames import FrameHeader, aligned
+from dwd.runtime.journal.frames import FrameHeader, align_up
 from dwd.runtime.journal.scan import Gap, ScannedBatch, SegmentScan
 from dwd.runtime.journal.segments import HEADER_BYTES, decode_header
 
@@ -144,10 +144,10 @@ class _Scan:
         present = set(self._segments)
         checked = present & {*self._segments[-SIZES_CHECKED:], checkpoint.segment}
         sizes = {segment: self._size(self._path(segment)) for segment in checked}
-        for segment, use in self._index.uses().items():
+        for segment, use in self._index.get_usage().items():
             size = sizes.get(segment, use.end if segment in present else 0)
             if use.end > size:
-                lost = self._index.drop_lying(segment, size)
+                lost = self._index.drop_truncated(segment, size)
                 self._damaged += max(1, lost)
                 _log.warning("volume is missing or truncated", volume=segment, bytes=size, fragments_lost=lost)
         volume_bytes = sizes.get(checkpoint.segment)
@@ -213,7 +213,7 @@ class _Scan:
         if gap.sound:
             frames = (*(gap.damaged or ()), *(frame for frame, _ in gap.sound))
             end = max(frame.position.offset + frame.position.length for frame in frames)
-            return Tail(segment=segment, offset=aligned(end), sequence=gap.sequence + 1)
+            return Tail(segment=segment, offset=align_up(end), sequence=gap.sequence + 1)
         if self._writable:
             file.truncate(gap.offset)
             file.sync()

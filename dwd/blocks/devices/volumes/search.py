@@ -36,7 +36,7 @@ class VolumeSearch:
         self._found = False
 
     @property
-    def left(self) -> int:
+    def volumes_left(self) -> int:
         """The number of volumes left to search, or 1 before they have been listed."""
         return 1 if self._left is None else len(self._left)
 

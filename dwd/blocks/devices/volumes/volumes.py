@@ -204,10 +204,10 @@ class Volumes:
     def forget_listing(self) -> None:
         self._listing = None
 
-    def dead_in_newest(self) -> int:
+    def count_newest_dead_bytes(self) -> int:
         """Returns the dead bytes in the newest volume as of the last flush. Runs on a worker thread."""
         tail = self._flushed_tail or self.tail
-        use = self.index.uses().get(tail.segment)
+        use = self.index.get_usage().get(tail.segment)
         return max(0, tail.offset - HEADER_BYTES - (use.bytes if use else 0))
 
     async def seal(self) -> None:
@@ -222,16 +222,16 @@ class Volumes:
         unflushed = self._overlay.get(key, _NOT_IN_OVERLAY)
         return self.index.find(key) if unflushed is _NOT_IN_OVERLAY else unflushed
 
-    def expected(self, key: FragmentKey) -> bool:
+    def has_recent_write(self, key: FragmentKey) -> bool:
         """Returns whether the fragment is being written or is in the overlay."""
         return key in self._arriving or self._overlay.get(key) is not None
 
-    def moved(self, key: FragmentKey, old: Place, new: Place) -> None:
+    def record_move(self, key: FragmentKey, old: Place, new: Place) -> None:
         """Records that compaction moved a fragment, unless it has since been rewritten or deleted."""
         if self._overlay.get(key, old) == old:
             self._overlay[key] = new
 
-    def gone(self, key: FragmentKey) -> bool:
+    def has_pending_delete(self, key: FragmentKey) -> bool:
         """Returns whether the fragment has a deletion that is not yet flushed to the index."""
         return key in self._overlay and self._overlay[key] is None
 
@@ -245,7 +245,7 @@ class Volumes:
         """Reads from caches without a worker thread. Returns None on a miss or error, so the caller can use `read`."""
         place = self._overlay.get(key, _NOT_IN_OVERLAY)
         if place is _NOT_IN_OVERLAY:
-            place = self.index.recall(key)
+            place = self.index.find_cached(key)
         if place is None:
             return None
         segment, cached = place.segment, self.open_files.read_cached
@@ -255,7 +255,7 @@ class Volumes:
             return None
 
     async def delete_copies(self, copies: Sequence[tuple[FragmentKey, int]]) -> None:
-        """Durably deletes the fragments whose current copy id (`Place.copy`) matches the given one.
+        """Durably deletes the fragments whose current copy id (`Place.copy_id`) matches the given one.
 
         A fragment that has been rewritten, or is being written, is kept.
         """
@@ -268,18 +268,18 @@ class Volumes:
         for (key, copy), indexed in zip(copies, places, strict=True):
             unflushed = self._overlay.get(key, _NOT_IN_OVERLAY)
             place = indexed if unflushed is _NOT_IN_OVERLAY else unflushed
-            if place is not None and place.copy == copy and key not in self._arriving:
+            if place is not None and place.copy_id == copy and key not in self._arriving:
                 unchanged.append(key)
         _ = await self.delete(unchanged)
 
-    async def of_blocks(self, blocks: Sequence[BlockId]) -> list[list[tuple[int, Place]]]:
+    async def find_by_blocks(self, blocks: Sequence[BlockId]) -> list[list[tuple[int, Place]]]:
         """Returns, for each block, the (index, place) of its fragments on this device."""
         wanted = set(blocks)
         unflushed: dict[BlockId, dict[int, Place | None]] = {}
         for key, place in self._overlay.items():
             if key.block in wanted:
                 unflushed.setdefault(key.block, {})[key.index] = place
-        indexed = await self.run(lambda: [dict(self.index.of_block(block)) for block in blocks])
+        indexed = await self.run(lambda: [dict(self.index.find_by_block(block)) for block in blocks])
         per_block = []
         for block, places in zip(blocks, indexed, strict=True):
             merged: dict[int, Place | None] = {**places, **unflushed.get(block, {})}
@@ -348,9 +348,9 @@ class Volumes:
                 place = new_place
         return self._read(key, place, offset, length, cache=cache)
 
-    def raw(self, key: FragmentKey, place: Place) -> bytes:
+    def read_raw(self, key: FragmentKey, place: Place) -> bytes:
         """Returns the verified header and data as stored. Runs on a worker thread. Raises Corrupt or StorageFailed."""
-        with self.open_files.reading(place.segment) as file:
+        with self.open_files.open_for_read(place.segment) as file:
             content = file.read_at(place.offset, place.bytes)
         check(key, place, content)
         return content
@@ -360,7 +360,7 @@ class Volumes:
     ) -> tuple[FragmentHead, memoryview]:
         if place is None:
             raise _not_found_error(key)
-        with self.open_files.reading(place.segment) as file:
+        with self.open_files.open_for_read(place.segment) as file:
             return read_range(file.read_at if cache else partial(read_once, file), key, place, offset, length)
 
     def _release_unsynced_deletes(self, keys: Sequence[FragmentKey]) -> None:

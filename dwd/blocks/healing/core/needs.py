@@ -18,7 +18,7 @@ from dwd.base.blocks import StoredBlock
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, LayoutEpoch, NodeId
 from dwd.blocks.placement.core.profiles import parse_scheme
-from dwd.blocks.placement.core.substitutes import apart, one_node
+from dwd.blocks.placement.core.substitutes import count_on_fullest_node, mask_repeated_devices
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 
 
@@ -123,12 +123,12 @@ def is_dead(view: DeviceView, now_ms: int, dead_after_ms: int) -> bool:
     return view.health is DeviceHealth.DOWN and now_ms >= max(view.down_since_ms + dead_after_ms, view.spared_until_ms)
 
 
-def maker_of(row: StoredBlock, targets: Sequence[DeviceId]) -> DeviceId:
+def choose_rebuild_target(row: StoredBlock, targets: Sequence[DeviceId]) -> DeviceId:
     """Chooses the target whose node rebuilds all of the block's fragments, so the block is decoded only once."""
     return targets[row.block[-1] % len(targets)]
 
 
-def needs_of(
+def assess_block(
     row: StoredBlock,
     where: Mapping[int, DeviceId],
     intended: Sequence[DeviceId],
@@ -150,7 +150,7 @@ def needs_of(
     fragments = _Fragments(row=row, world=world, nodes=nodes, takers=writable, where=where)
     cause: Cause | None = None
     moves: list[tuple[int, DeviceId | None, DeviceId]] = []
-    for index, home in enumerate(apart(target)):
+    for index, home in enumerate(mask_repeated_devices(target)):
         current = where.get(index)
         if current is not None and current == home and current not in world.dead and current in nodes:
             continue
@@ -165,7 +165,7 @@ def needs_of(
     exceeds_layout = len(set(target)) < len(target) and scheme.data > 1
     if exceeds_layout or (row.wanted and len(writable) >= parse_scheme(row.wanted).fragments):
         cause = Cause.WEAKER if cause is None else min(cause, Cause.WEAKER, key=_ORDER.index)
-    degraded = row.not_as_wanted or lacks_fragments
+    degraded = row.lacks_target_redundancy or lacks_fragments
     return BlockNeeds(
         cause=cause,
         margin=margin,
@@ -225,7 +225,7 @@ def _map_failure_domains(
     intended: Sequence[DeviceId], nodes: Mapping[DeviceId, NodeId], parity: int
 ) -> Mapping[DeviceId, int]:
     """Maps each device to its failure domain: its node if the layout tolerates a node loss, otherwise itself."""
-    if one_node(intended, nodes) <= parity:
+    if count_on_fullest_node(intended, nodes) <= parity:
         return nodes
     return {device: int(device) for device in nodes}
 

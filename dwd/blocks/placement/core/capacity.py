@@ -6,7 +6,7 @@ from bisect import bisect_left
 from collections.abc import Collection, Mapping
 
 from dwd.base.ids import DeviceId, NodeId
-from dwd.blocks.placement.core.domains import domains_of, spread
+from dwd.blocks.placement.core.domains import compute_spread, domains_of
 from dwd.blocks.placement.core.losses import Located
 from dwd.blocks.placement.core.profiles import Profile
 
@@ -19,7 +19,7 @@ def compute_usable_bytes(devices: Collection[Located], space: Mapping[DeviceId, 
     """
     if len(devices) < profile.fragments:
         return 0
-    fullest = spread(domains_of((device.zone, device.node) for device in devices), profile.fragments)
+    fullest = compute_spread(domains_of((device.zone, device.node) for device in devices), profile.fragments)
     zones: dict[str, dict[NodeId, list[int]]] = {}
     for device in devices:
         zones.setdefault(device.zone, {}).setdefault(device.node, []).append(space.get(device.device, 0))

@@ -34,8 +34,8 @@
    above, only rows whose block also survives the loss of a zone are considered, if there is one.
    A survival goal likewise limits the choice to the rows that meet it.
 
-When too few devices take data for a profile, `stand_ins` are tried in order: they survive as many losses with fewer
-fragments, which costs more space and is just as durable. Only then, and only when the bucket allows it, `weaker` ones
+When too few devices take data for a profile, `list_equivalent_profiles` are tried in order: they survive as many losses with fewer
+fragments, which costs more space and is just as durable. Only then, and only when the bucket allows it, `list_weaker_profiles` ones
 follow, which use plain replicas. A fallback is never a single copy.
 """
 
@@ -48,7 +48,7 @@ from dwd.base.frozen import frozen
 from dwd.base.policy import AUTO, Criticality, Goal, Policy, Tier, tier_name
 from dwd.base.settings.declaration import TIER
 from dwd.base.units import counted
-from dwd.blocks.placement.core.domains import Domains, Survived, keeps, spread, survived
+from dwd.blocks.placement.core.domains import Domains, Survived, compute_spread, compute_tolerance, meets_goal
 from dwd.blocks.placement.core.profiles import COPIES_MAX, Kind, Profile, parse_profile
 
 TIER_DEFAULT = TIER.default
@@ -119,14 +119,14 @@ def choose(policy: Policy, domains: Domains, tier: Tier = TIER_DEFAULT) -> Choic
         profile, reasons = parse_profile(policy.profile), _explain_request(policy.profile)
     if policy.thrifty:
         profile, reasons = _choose_cheapest(profile, policy.goal, domains, reasons)
-    missing = shortfall(profile, domains)
-    meanwhile = in_place_of(profile, domains, allow_fallback=policy.allow_fallback)
+    missing = describe_shortfall(profile, domains)
+    meanwhile = choose_fallback(profile, domains, allow_fallback=policy.allow_fallback)
     written = meanwhile or profile
     return Choice(
         profile=profile,
         meanwhile=meanwhile,
         reasons=reasons,
-        survives=survived(domains, data=written.data, parity=written.parity),
+        survives=compute_tolerance(domains, data=written.data, parity=written.parity),
         shortfall=missing,
     )
 
@@ -149,7 +149,7 @@ def validate(policy: Policy, domains: Domains, tier: Tier = TIER_DEFAULT) -> Cho
             nodes=domains.nodes,
         )
     written = chosen.meanwhile or chosen.profile
-    if not profile_keeps(policy.goal, written, domains):
+    if not profile_meets_goal(policy.goal, written, domains):
         raise InvalidArgument(
             "blocks.against_goal",
             f"{written.name} on {domains} does not meet the bucket's goal of surviving the loss of a {policy.goal}",
@@ -159,7 +159,7 @@ def validate(policy: Policy, domains: Domains, tier: Tier = TIER_DEFAULT) -> Cho
 
 
 @lru_cache(maxsize=1024)
-def shortfall(profile: Profile, domains: Domains) -> str:
+def describe_shortfall(profile: Profile, domains: Domains) -> str:
     """Describes what the domains lack for this profile, or returns an empty string.
 
     Every fragment needs its own device. With several nodes, no node may hold more fragments than can be lost.
@@ -168,7 +168,7 @@ def shortfall(profile: Profile, domains: Domains) -> str:
         return f"needs {profile.fragments} devices, but the cluster has {domains.devices}"
     if not profile.parity or domains.nodes <= 1:
         return ""
-    fullest = spread(domains, profile.fragments).nodes[0]
+    fullest = compute_spread(domains, profile.fragments).nodes[0]
     if fullest <= profile.parity:
         return ""
     nodes = -(-profile.fragments // profile.parity)
@@ -180,7 +180,7 @@ def shortfall(profile: Profile, domains: Domains) -> str:
 
 
 @lru_cache(maxsize=512)
-def stand_ins(profile: Profile) -> tuple[Profile, ...]:
+def list_equivalent_profiles(profile: Profile) -> tuple[Profile, ...]:
     """Returns the narrower, costlier profiles that tolerate as many losses, in order of preference."""
     if profile.kind is not Kind.REED_SOLOMON:
         return ()
@@ -191,7 +191,7 @@ def stand_ins(profile: Profile) -> tuple[Profile, ...]:
 
 
 @lru_cache(maxsize=512)
-def weaker(profile: Profile) -> tuple[Profile, ...]:
+def list_weaker_profiles(profile: Profile) -> tuple[Profile, ...]:
     """Returns the replication profiles that tolerate fewer losses, in order of preference."""
     copies_max = min(profile.parity, COPIES_MAX)
     candidates = (parse_profile(f"replica-{n}") for n in range(copies_max, 1, -1))
@@ -200,18 +200,18 @@ def weaker(profile: Profile) -> tuple[Profile, ...]:
 
 def fallbacks(profile: Profile) -> tuple[Profile, ...]:
     """Returns the profiles that may be used instead if the bucket allows a fallback."""
-    return stand_ins(profile) + weaker(profile)
+    return list_equivalent_profiles(profile) + list_weaker_profiles(profile)
 
 
-def in_place_of(profile: Profile, domains: Domains, *, allow_fallback: bool) -> Profile | None:
+def choose_fallback(profile: Profile, domains: Domains, *, allow_fallback: bool) -> Profile | None:
     """Returns the fallback to use while the domains cannot hold the profile, or None if none is needed or allowed.
 
     Without `allow_fallback`, the profile itself is used as long as there is a device for each fragment.
     """
-    if not shortfall(profile, domains) or (not allow_fallback and domains.devices >= profile.fragments):
+    if not describe_shortfall(profile, domains) or (not allow_fallback and domains.devices >= profile.fragments):
         return None
-    candidates = fallbacks(profile) if allow_fallback else stand_ins(profile)
-    return next((candidate for candidate in candidates if not shortfall(candidate, domains)), None)
+    candidates = fallbacks(profile) if allow_fallback else list_equivalent_profiles(profile)
+    return next((candidate for candidate in candidates if not describe_shortfall(candidate, domains)), None)
 
 
 def _explain_request(name: str) -> tuple[str, ...]:
@@ -233,13 +233,15 @@ def _choose_auto(tier: Tier, policy: Policy, domains: Domains) -> tuple[Profile,
         for domains_min, name in LADDERS[wanted]
         if max(available, 1) >= domains_min and (tier is Tier.HYPERSCALE or name not in WIDE)
     ]
-    viable = [row for row in rows if profile_keeps(policy.goal, row, domains)]
+    viable = [row for row in rows if profile_meets_goal(policy.goal, row, domains)]
     if policy.goal is not Goal.NONE:
         reasons.append(
             f"the goal is to survive the loss of a {policy.goal}{'' if viable else '; no profile can on this cluster'}"
         )
     rows = viable or rows
-    zoned = [p for p in rows if len(domains.zones) > 1 and survived(domains, data=p.data, parity=p.parity).zones]
+    zoned = [
+        p for p in rows if len(domains.zones) > 1 and compute_tolerance(domains, data=p.data, parity=p.parity).zones
+    ]
     asks_for_zones = tier in ZONES_MATTER or policy.criticality in {Criticality.HIGH, Criticality.CRITICAL}
     chosen = rows[-1]
     if len(domains.zones) > 1:
@@ -263,13 +265,13 @@ def _choose_cheapest(
     """Returns the profile that survives as many losses in the least space; the given one if none costs less."""
     available = domains.devices if domains.nodes <= 1 else domains.nodes
     rows = (parse_profile(name) for domains_min, name in LADDERS.get(profile.parity, ()) if available >= domains_min)
-    zones = survived(domains, data=profile.data, parity=profile.parity).zones
+    zones = compute_tolerance(domains, data=profile.data, parity=profile.parity).zones
     candidates = (
         row
         for row in rows
         if row.parity == profile.parity
-        and profile_keeps(goal, row, domains)
-        and survived(domains, data=row.data, parity=row.parity).zones >= zones
+        and profile_meets_goal(goal, row, domains)
+        and compute_tolerance(domains, data=row.data, parity=row.parity).zones >= zones
     )
     cheapest = min(candidates, key=lambda row: row.overhead, default=profile)
     if cheapest.overhead >= profile.overhead:
@@ -277,8 +279,8 @@ def _choose_cheapest(
     return cheapest, (*reasons, f"{cheapest.scheme} is as durable as {profile.scheme} and uses less space")
 
 
-def profile_keeps(goal: Goal, profile: Profile, domains: Domains) -> bool:
-    return keeps(goal, domains, data=profile.data, parity=profile.parity)
+def profile_meets_goal(goal: Goal, profile: Profile, domains: Domains) -> bool:
+    return meets_goal(goal, domains, data=profile.data, parity=profile.parity)
 
 
 def _explain_minimum(wanted: int, available: int) -> str:

@@ -10,8 +10,8 @@ from __future__ import annotations
 from functools import lru_cache
 
 from dwd.base.policy import AUTO, Goal, Policy, Tier
-from dwd.blocks.placement.core.choice import choose, profile_keeps, stand_ins
-from dwd.blocks.placement.core.domains import Domains, survived
+from dwd.blocks.placement.core.choice import choose, list_equivalent_profiles, profile_meets_goal
+from dwd.blocks.placement.core.domains import Domains, compute_tolerance
 from dwd.blocks.placement.core.profiles import Kind, Profile
 
 OVERHEAD_RATIO_MAX = 1.25
@@ -28,11 +28,17 @@ def choose_required_profile(stored: Profile, policy: Policy, domains: Domains, t
     if not is_auto(policy) or stored.kind is Kind.DEPOT:
         return None
     target = choose(policy, domains, tier).profile
-    before, after = (survived(domains, data=profile.data, parity=profile.parity) for profile in (stored, target))
+    before, after = (
+        compute_tolerance(domains, data=profile.data, parity=profile.parity) for profile in (stored, target)
+    )
     is_too_wide = stored.fragments > domains.devices
     if not (is_too_wide or after.devices > before.devices or after.nodes > before.nodes):
         return None
-    for candidate in (target, *stand_ins(target), *(stand_ins(stored) if is_too_wide else ())):
+    for candidate in (
+        target,
+        *list_equivalent_profiles(target),
+        *(list_equivalent_profiles(stored) if is_too_wide else ()),
+    ):
         if candidate.fragments <= domains.devices and _is_as_safe(candidate, stored, policy.goal, domains):
             return None if candidate.scheme == stored.scheme else candidate
     return target if is_too_wide else None
@@ -52,10 +58,12 @@ def choose_cheaper_profile(stored: Profile, policy: Policy, domains: Domains, ti
 
 
 def _is_as_safe(candidate: Profile, stored: Profile, goal: Goal, domains: Domains) -> bool:
-    before, after = (survived(domains, data=profile.data, parity=profile.parity) for profile in (stored, candidate))
+    before, after = (
+        compute_tolerance(domains, data=profile.data, parity=profile.parity) for profile in (stored, candidate)
+    )
     return (
         candidate.parity >= stored.parity
         and after.nodes >= before.nodes
         and after.zones >= before.zones
-        and profile_keeps(goal, candidate, domains) >= profile_keeps(goal, stored, domains)
+        and profile_meets_goal(goal, candidate, domains) >= profile_meets_goal(goal, stored, domains)
     )

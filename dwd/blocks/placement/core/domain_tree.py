@@ -49,7 +49,7 @@ class Domains:
             capacities = [self.all[c].capacity for c in domain.children] or [1]
             domain.levels = [_compute_level(capacities, n) for n in range(min(width, domain.capacity) + 2)]
 
-    def targets(self, partitions: int, width: int, held_for: Iterable[int]) -> list[list[float]]:
+    def compute_targets(self, partitions: int, width: int, held_for: Iterable[int]) -> list[list[float]]:
         """Returns `targets[rank][device]`, the slots that a device should hold in ranks up to `rank`.
 
         `held_for` lists the fragment counts for which the layout must be balanced.

@@ -93,7 +93,7 @@ def even_domains(*, devices: int = 0, nodes: int = 0, zones: int = 0) -> Domains
 
 
 @lru_cache(maxsize=1024)
-def spread(domains: Domains, fragments: int) -> Spread:
+def compute_spread(domains: Domains, fragments: int) -> Spread:
     """Returns how a block's fragments are distributed. A device gets a second one only after all have one."""
     in_zone, on_node = [0] * len(domains.zones), [[0] * len(zone) for zone in domains.zones]
     if not domains.devices:
@@ -116,9 +116,9 @@ def spread(domains: Domains, fragments: int) -> Spread:
     )
 
 
-def survived(domains: Domains, *, data: int, parity: int) -> Survived:
+def compute_tolerance(domains: Domains, *, data: int, parity: int) -> Survived:
     """Returns the failures that a block with these fragment counts tolerates on the domains."""
-    counts = spread(domains, data + parity)
+    counts = compute_spread(domains, data + parity)
     return Survived(
         devices=_count_tolerated(counts.devices, parity),
         nodes=_count_tolerated(counts.nodes, parity),
@@ -126,11 +126,11 @@ def survived(domains: Domains, *, data: int, parity: int) -> Survived:
     )
 
 
-def keeps(goal: Goal, domains: Domains, *, data: int, parity: int) -> bool:
+def meets_goal(goal: Goal, domains: Domains, *, data: int, parity: int) -> bool:
     """Returns whether a block with these fragment counts survives the loss of one domain of the goal's kind."""
     if goal is Goal.RACK and domains.racks:  # racks are filled within their zones as nodes are
-        return survived(Domains(zones=domains.racks), data=data, parity=parity).nodes > 0
-    tolerance = survived(domains, data=data, parity=parity)
+        return compute_tolerance(Domains(zones=domains.racks), data=data, parity=parity).nodes > 0
+    tolerance = compute_tolerance(domains, data=data, parity=parity)
     losses = {Goal.DEVICE: tolerance.devices, Goal.NODE: tolerance.nodes}.get(goal, tolerance.zones)
     return goal is Goal.NONE or losses > 0
 

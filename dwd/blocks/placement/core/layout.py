@@ -96,7 +96,7 @@ class Layout:
             held.update(self.slots[rank % self.width :: self.width])
         return {device.device: held[index] for index, device in enumerate(self.devices)}
 
-    def places(self, block: BlockId, fragments: int) -> tuple[DeviceId, ...]:
+    def assigned_devices(self, block: BlockId, fragments: int) -> tuple[DeviceId, ...]:
         """Returns the assigned device of each fragment. Devices repeat if there are fewer devices than fragments."""
         start = self.partition_of(block) * self.width
         slots, devices, width = self.slots, self.devices, self.width

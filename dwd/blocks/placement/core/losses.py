@@ -79,7 +79,7 @@ def fragment_losses(layout: Layout, fragments: int, domains: Mapping[DeviceId, H
     return FragmentLosses(now=now, then={name: max(now, lost) for name, lost in zip(names, then, strict=True) if lost})
 
 
-def outlives(places: Iterable[DeviceId | None], domains: Mapping[DeviceId, Hashable], parity: int) -> bool:
+def survives_domain_loss(places: Iterable[DeviceId | None], domains: Mapping[DeviceId, Hashable], parity: int) -> bool:
     """Returns whether a block stays readable after any single domain fails. None marks a missing fragment."""
     held = Counter(None if device is None else domains.get(device) for device in places)
     return held.pop(None, 0) + max(held.values(), default=0) <= parity

@@ -41,7 +41,7 @@ class WhatIf:
     def __bool__(self) -> bool:
         return bool(self.added or self.removed_nodes or self.removed_devices or self.weights)
 
-    def of(self, members: Sequence[LayoutDevice]) -> list[LayoutDevice]:
+    def apply_to(self, members: Sequence[LayoutDevice]) -> list[LayoutDevice]:
         """Returns the changed members. Raises NotFound for an unknown device, InvalidArgument or AlreadyExists."""
         member_ids = {device.device for device in members}
         for device in (*self.removed_devices, *self.weights):

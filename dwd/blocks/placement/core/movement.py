@@ -49,11 +49,11 @@ class Losses:
     nodes: int
     devices: int
 
-    def of(self, level: Goal) -> int:
+    def at_level(self, level: Goal) -> int:
         """Returns the losses at the level of a goal."""
         return {Goal.ZONE: self.zones, Goal.RACK: self.racks, Goal.NODE: self.nodes}.get(level, self.devices)
 
-    def least(self, other: Losses) -> Losses:
+    def min_with(self, other: Losses) -> Losses:
         return Losses(
             zones=min(self.zones, other.zones),
             racks=min(self.racks, other.racks),
@@ -158,7 +158,7 @@ class Movement:
     def survivals(self) -> tuple[Survival, ...]:
         """The failure tolerance of each profile, in the order of the loads."""
         changes = dict.fromkeys((load.profile, load.converted) for load in self._loads)
-        return tuple(self.survival(profile, converted) for profile, converted in changes)
+        return tuple(self.compute_survival(profile, converted) for profile, converted in changes)
 
     @cached_property
     def bytes_after(self) -> dict[DeviceId, int]:
@@ -170,7 +170,7 @@ class Movement:
                 stored.update(dict.fromkeys(new, load.data_bytes // profile.data))
         return {device: size // self._partitions for device, size in stored.items()}
 
-    def survival(self, profile: Profile, converted: Profile | None = None) -> Survival:
+    def compute_survival(self, profile: Profile, converted: Profile | None = None) -> Survival:
         """Returns the blocks' failure tolerance during the change.
 
         A conversion replaces a block atomically, so old and new locations never mix.
@@ -182,7 +182,7 @@ class Movement:
             after = self._compute_losses(
                 converted.parity, {(new,) for _, new in self._iter_placements(converted.fragments)}
             )
-            during = before.least(after)
+            during = before.min_with(after)
             return Survival(
                 profile=profile, before=before, during=during, at_worst=during, after=after, converted=converted
             )
@@ -193,8 +193,8 @@ class Movement:
             return Survival(profile=profile, before=None, during=None, at_worst=None, after=after)
         before = self._compute_losses(parity, ((old,) for old, _ in pairs))
         mixed = self._compute_losses(parity, ((old, new) for old, new in pairs if old != new))
-        during = before.least(after)
-        return Survival(profile=profile, before=before, during=during, at_worst=mixed.least(during), after=after)
+        during = before.min_with(after)
+        return Survival(profile=profile, before=before, during=during, at_worst=mixed.min_with(during), after=after)
 
     @cached_property
     def _measure_movement(self) -> tuple[int, int]:

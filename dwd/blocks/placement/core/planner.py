@@ -61,7 +61,7 @@ class Planner:
         widths = {min(width, max(1, n)) for n in held_for}
         self._data_ranks = max(widths, default=width)
         """Ranks from this one on store no fragments, so changing them moves no data."""
-        self._targets = self._domains.targets(partitions, width, widths)
+        self._targets = self._domains.compute_targets(partitions, width, widths)
         self._preference = _Preference(table, self._domains, partitions)
         self._kept = kept
         self._fresh = all(device == NONE for row in kept for device in row)

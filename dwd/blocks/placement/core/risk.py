@@ -15,7 +15,7 @@ from dwd.blocks.placement.core.movement import Losses, Movement, Survival
 _HARD = frozenset({"nodes", "devices"})
 
 
-def refusals(movement: Movement) -> tuple[str, ...]:
+def list_refusal_reasons(movement: Movement) -> tuple[str, ...]:
     """Returns the reasons why the change requires force."""
     return tuple(text for survival in movement.survivals for text in _describe_drops(survival, hard=True))
 
@@ -25,7 +25,7 @@ def warnings(movement: Movement) -> tuple[str, ...]:
     messages = [text for survival in movement.survivals for text in _describe_drops(survival, hard=False)]
     for survival in movement.survivals:
         if survival.during is not None and survival.at_worst is not None:
-            messages += stuck(survival.profile.name, survival.during, survival.at_worst)
+            messages += describe_stall_risks(survival.profile.name, survival.during, survival.at_worst)
         elif survival.before is None and survival.after.devices < survival.profile.parity:
             messages.append(
                 f"{survival.profile.name}: too few devices to survive {survival.profile.parity} losses; it "
@@ -44,7 +44,7 @@ def _describe_drops(survival: Survival, *, hard: bool) -> Iterator[str]:
             yield f"{name}: tolerated losses of {level} drop from {before} to {after} (promised: {promise})"
 
 
-def stuck(name: str, during: Losses, at_worst: Losses) -> Iterator[str]:
+def describe_stall_risks(name: str, during: Losses, at_worst: Losses) -> Iterator[str]:
     """Yields warnings about the tolerance lost if devices stop accepting data during the move."""
     levels_by_drop: dict[tuple[int, int], list[str]] = {}
     for level, normal, worst in _pair_levels(during, at_worst):

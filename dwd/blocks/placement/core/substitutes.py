@@ -7,7 +7,7 @@ Two rules hold for every block that is written, moved or repaired:
   failure domain. The domain is the node; where the cluster is so small that not even the layout's own places survive a
   node, it is the device.
 
-Invariants: `one_more_loss` considers the final locations of all the block's fragments; nodes with the fewest fragments
+Invariants: `survives_one_more_loss` considers the final locations of all the block's fragments; nodes with the fewest fragments
 are taken first.
 """
 
@@ -19,7 +19,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dwd.base.ids import DeviceId, NodeId
 
 
-def one_more_loss(
+def survives_one_more_loss(
     places: Sequence[DeviceId | None], intended: Sequence[DeviceId], nodes: Mapping[DeviceId, NodeId], parity: int
 ) -> bool:
     """Returns whether the block survives one more node failure. None in `places` marks a missing fragment.
@@ -31,12 +31,12 @@ def one_more_loss(
     missing = len(places) - len(present)
     if parity == 0:
         return not missing
-    if one_node(intended, nodes) <= parity:
-        return one_node(present, nodes) + missing <= parity
+    if count_on_fullest_node(intended, nodes) <= parity:
+        return count_on_fullest_node(present, nodes) + missing <= parity
     return _count_in_fullest(present) + missing <= parity
 
 
-def apart(intended: Iterable[DeviceId]) -> list[DeviceId | None]:
+def mask_repeated_devices(intended: Iterable[DeviceId]) -> list[DeviceId | None]:
     """Replaces repeated devices with None. A layout repeats devices if it has fewer than there are fragments."""
     distinct: list[DeviceId | None] = []
     for device in intended:
@@ -44,7 +44,7 @@ def apart(intended: Iterable[DeviceId]) -> list[DeviceId | None]:
     return distinct
 
 
-def substitute(
+def choose_substitute(
     index: int,
     places: Sequence[DeviceId | None],
     order: Iterable[DeviceId],
@@ -73,7 +73,7 @@ def substitute(
     return chosen
 
 
-def one_node(places: Iterable[DeviceId], nodes: Mapping[DeviceId, NodeId]) -> int:
+def count_on_fullest_node(places: Iterable[DeviceId], nodes: Mapping[DeviceId, NodeId]) -> int:
     """Returns the largest number of the block's fragments on any single node."""
     return _count_in_fullest(nodes.get(device, NodeId(0)) for device in places)
 

@@ -74,7 +74,11 @@ def plan_departure(facts: Facts, node: NodeRow, *, dead: bool = False, successor
     survivals = movement.survivals if movement is not None else ()
     arrivals = _estimate_arrivals(facts, movement, node.node) if movement is not None else ()
     before = _CurrentTolerance(facts, node.node, dead=dead)
-    refusals = [*quorum.refusals(facts, changes), *before.lowered(survivals), *broken_goals(facts, after, changes)]
+    refusals = [
+        *quorum.list_quorum_risks(facts, changes),
+        *before.describe_reductions(survivals),
+        *broken_goals(facts, after, changes),
+    ]
     if facts.held_blocks and after is None:
         refusals.append("no other device accepts data")
     return Departure(
@@ -134,11 +138,11 @@ class _CurrentTolerance:
         self.others_down = tuple(sorted(down - {node}))
         holders = {view.node for view in facts.devices if view.device in placed}
         # These are expected back, so unlike lost nodes they excuse no lower protection afterwards.
-        self.failed_over = tuple(sorted((facts.failed_over() & holders) - down))
+        self.failed_over = tuple(sorted((facts.list_failed_over() & holders) - down))
         self._dead = dead
         self.lost_nodes, self._lost_devices = len(down), len(away)
 
-    def lowered(self, survivals: Iterable[Survival]) -> Iterator[str]:
+    def describe_reductions(self, survivals: Iterable[Survival]) -> Iterator[str]:
         """Yields a refusal for each way in which a profile would lose fault tolerance."""
         for survival in survivals:
             before = survival.before
@@ -171,7 +175,7 @@ def _describe_shortages(facts: Facts, arrivals: Iterable[Arrival]) -> Iterator[s
 
 
 def _list_blockers(facts: Facts, node: NodeRow) -> Iterator[str]:
-    names = quorum.pinned(facts, node.node)
+    names = quorum.list_pinned_groups(facts, node.node)
     if names:
         yield (
             f"{node.name} is pinned as a member of {', '.join(names[:LISTED_MAX])}: run `dwctl raft member "
@@ -202,14 +206,14 @@ def _list_warnings(
         yield f"{facts.name_of(other_node)} is failed over: its data does not count toward redundancy"
     for survival in survivals:
         if survival.during is not None and survival.at_worst is not None:
-            yield from risk.stuck(survival.profile.name, survival.during, survival.at_worst)
+            yield from risk.describe_stall_risks(survival.profile.name, survival.during, survival.at_worst)
     if successor is not None and successor.domain != node.domain:
         yield (
             f"{successor.name} is in {_locate(successor)}, {node.name} in {_locate(node)}: data will be spread "
             "over different failure domains"
         )
     unknown = sum(
-        1 for view in facts.devices if view.placed and view.node != node.node and view.device not in facts.spaces
+        1 for view in facts.devices if view.is_placeable and view.node != node.node and view.device not in facts.spaces
     )
     if unknown:
         yield f"{unknown} devices did not report their free space"
@@ -269,7 +273,7 @@ def _describe_plan(
     for change in voting[:LISTED_MAX]:
         new_voters = ", ".join(facts.name_of(voter) for voter in change.takes_over)
         replacement = f"{new_voters} becomes a voter" if new_voters else "no replacement voter"
-        after = quorum.voters(change.voters_after)
+        after = quorum.format_voter_count(change.voters_after)
         yield f"{group_label(change.group)}: {replacement}; {after} after, {change.voters_before} now"
     if len(voting) > LISTED_MAX:
         yield f"and {len(voting) - LISTED_MAX} more groups"

@@ -83,10 +83,10 @@ class Facts:
     def devices_of(self, node: NodeId) -> tuple[DeviceView, ...]:
         return tuple(view for view in self.devices if view.node == node)
 
-    def failed_over(self) -> frozenset[NodeId]:
+    def list_failed_over(self) -> frozenset[NodeId]:
         """Returns the failed-over nodes that are still up. They may be shut down at any moment."""
-        return self.up(absences(self.topology, AbsenceKind.FAILOVER))
+        return self.filter_up(absences(self.topology, AbsenceKind.FAILOVER))
 
-    def up(self, nodes: Collection[NodeId]) -> frozenset[NodeId]:
+    def filter_up(self, nodes: Collection[NodeId]) -> frozenset[NodeId]:
         """Returns those of `nodes` that are up."""
         return frozenset(row.node for row in self.topology.nodes if row.liveness is Liveness.UP).intersection(nodes)

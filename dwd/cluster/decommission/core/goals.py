@@ -11,7 +11,7 @@ from dwd.base.settings.declaration import TIER
 from dwd.blocks.placement.core.conversion import choose_required_profile
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.losses import domains_by_device, fragment_losses
-from dwd.blocks.placement.policies import choice_on, layout_domains
+from dwd.blocks.placement.policies import choose_for_layout, layout_domains
 from dwd.cluster.decommission.core.facts import Facts
 from dwd.cluster.decommission.core.quorum import GroupChange
 from dwd.meta.core.control.queries import Topology
@@ -55,7 +55,7 @@ def goals_lost(policies: Mapping[Policy, str], topology: Topology, before: Layou
 def _find_unsafe_scheme(policy: Policy, topology: Topology, before: Layout | None, after: Layout) -> str:
     domains = domains_by_device(after.devices, policy.goal)
     for stored in dict.fromkeys(
-        choice_on(policy, layout, topology).profile for layout in (before, after) if layout is not None
+        choose_for_layout(policy, layout, topology).profile for layout in (before, after) if layout is not None
     ):
         profile = choose_required_profile(stored, policy, layout_domains(after), TIER.of(topology)) or stored
         if max(fragment_losses(after, profile.fragments, domains).then.values()) > profile.parity:

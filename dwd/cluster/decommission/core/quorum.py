@@ -11,7 +11,7 @@ from dwd.base.units import counted, first_few
 from dwd.cluster.decommission.core.facts import Facts, GroupFacts
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import NodeStanding
-from dwd.meta.core.membership import LOSSES_DEFAULT, pin_of, wanted
+from dwd.meta.core.membership import LOSSES_DEFAULT, compute_target_members, pin_of
 
 
 @frozen
@@ -40,7 +40,7 @@ def group_changes(facts: Facts, node: NodeId) -> tuple[GroupChange, ...]:
     return tuple(
         _change(facts, present, drained, group, node)
         for group in facts.groups
-        if group.configuration.on_node(node) is not None
+        if group.configuration.find_on_node(node) is not None
     )
 
 
@@ -52,8 +52,8 @@ def _with_standing(topology: Topology, node: NodeId, standing: NodeStanding) -> 
 def _change(facts: Facts, present: Topology, drained: Topology, group: GroupFacts, node: NodeId) -> GroupChange:
     """Predicts one group's change. As votes may be moving, the baseline is the safer of current and target voters."""
     before = group.voters
-    ideal = frozenset(wanted(present, group.group, group.configuration).voting)
-    after = frozenset(wanted(drained, group.group, group.configuration).voting)
+    ideal = frozenset(compute_target_members(present, group.group, group.configuration).voting)
+    after = frozenset(compute_target_members(drained, group.group, group.configuration).voting)
     return GroupChange(
         group=group.group,
         name=group.name,
@@ -63,9 +63,9 @@ def _change(facts: Facts, present: Topology, drained: Topology, group: GroupFact
         voters_before=len(before),
         voters_after=len(after),
         survived_before=max(
-            _count_spare_voters(before, group.working & before), _count_spare_voters(ideal, facts.up(ideal))
+            _count_spare_voters(before, group.working & before), _count_spare_voters(ideal, facts.filter_up(ideal))
         ),
-        survived_after=_count_spare_voters(after, facts.up(after)),
+        survived_after=_count_spare_voters(after, facts.filter_up(after)),
     )
 
 
@@ -73,13 +73,13 @@ def _count_spare_voters(voters: Collection[NodeId], working: Collection[NodeId])
     return len(working) - (len(voters) // 2 + 1)
 
 
-def refusals(facts: Facts, changes: Collection[GroupChange]) -> tuple[str, ...]:
+def list_quorum_risks(facts: Facts, changes: Collection[GroupChange]) -> tuple[str, ...]:
     """Reports leaderless groups, and those whose fault tolerance would drop to below LOSSES_DEFAULT.
 
     Groups with the same problem share a sentence.
     """
     groups_by_problem: dict[str, list[str]] = {}
-    failed_over = facts.failed_over()
+    failed_over = facts.list_failed_over()
     working = {group.group: group.working & group.voters for group in facts.groups}
     for change in changes:
         if change.survived_after >= min(change.survived_before, LOSSES_DEFAULT):
@@ -88,34 +88,36 @@ def refusals(facts: Facts, changes: Collection[GroupChange]) -> tuple[str, ...]:
             now = len(working[change.group] - failed_over) - (change.voters_before // 2 + 1)
             if not going or left >= min(now, LOSSES_DEFAULT):
                 continue
-            outcome = "have no quorum" if left < 0 else f"survive the loss of {voters(left)} instead of {now}"
+            outcome = (
+                "have no quorum" if left < 0 else f"survive the loss of {format_voter_count(left)} instead of {now}"
+            )
             text = f"would {outcome} without the failed-over nodes ({first_few(sorted(map(facts.name_of, going)))})"
         elif change.survived_after < 0:
             text = "would be left without a quorum of working voters"
         else:
             text = (
-                f"would survive the loss of {voters(change.survived_after)} instead of {change.survived_before}"
-                f" ({voters(change.voters_after)} instead of {change.voters_before})"
+                f"would survive the loss of {format_voter_count(change.survived_after)} instead of {change.survived_before}"
+                f" ({format_voter_count(change.voters_after)} instead of {change.voters_before})"
             )
         groups_by_problem.setdefault(text, []).append(change.name)
     leaderless = [group.name for group in facts.groups if not group.leader]
-    sentences = [f"{listed(names)} {text}" for text, names in groups_by_problem.items()]
-    return (*sentences, *([f"groups without a leader: {listed(leaderless)}"] if leaderless else []))
+    sentences = [f"{format_group_names(names)} {text}" for text, names in groups_by_problem.items()]
+    return (*sentences, *([f"groups without a leader: {format_group_names(leaderless)}"] if leaderless else []))
 
 
-def pinned(facts: Facts, node: NodeId) -> tuple[str, ...]:
+def list_pinned_groups(facts: Facts, node: NodeId) -> tuple[str, ...]:
     """Returns the groups in which an operator pinned this node as a member. Pinned members never move automatically."""
     pins = ((group.name, pin_of(facts.topology, group.group)) for group in facts.groups)
     return tuple(name for name, pin in pins if pin is not None and node in pin.roles)
 
 
-def voters(count: int) -> str:
+def format_voter_count(count: int) -> str:
     return "no voters" if not count else f"{count} voter" if count == 1 else f"{count} voters"
 
 
 NAMED_MAX = 4
 
 
-def listed(names: list[str]) -> str:
+def format_group_names(names: list[str]) -> str:
     more = len(names) - NAMED_MAX
     return ", ".join(names[:NAMED_MAX]) + (f" and {counted(more, 'more group')}" if more > 0 else "")

@@ -18,12 +18,12 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId
 from dwd.base.policy import Goal, Policy
 from dwd.base.units import counted, first_few, format_bytes
-from dwd.blocks.placement.core.choice import profile_keeps, shortfall, stand_ins
-from dwd.blocks.placement.core.domains import Domains, keeps
+from dwd.blocks.placement.core.choice import describe_shortfall, list_equivalent_profiles, profile_meets_goal
+from dwd.blocks.placement.core.domains import Domains, meets_goal
 from dwd.blocks.placement.core.profiles import Kind
-from dwd.blocks.placement.policies import choice_on, device_domains
+from dwd.blocks.placement.policies import choose_for_layout, device_domains
 from dwd.cluster.decommission.core.facts import group_name
-from dwd.cluster.decommission.core.quorum import listed
+from dwd.cluster.decommission.core.quorum import format_group_names
 from dwd.cluster.failover.core.successors import eligible_nodes, successors
 from dwd.cluster.survival.core.loss_analysis import Cost, LossAnalysis
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
@@ -49,11 +49,11 @@ def preflight(picture: SurvivalSnapshot, going: Collection[NodeId], policies: Ma
     """Checks that the nodes in `going` can be shut down. `policies` maps each policy in use to one of its buckets."""
     off = {*going, *absences(picture.topology, AbsenceKind.FAILOVER)}
     analysis = LossAnalysis(picture, without=off)
-    cost = analysis.now()
+    cost = analysis.compute_current_margin()
     free_bytes = {
         view.device: picture.spaces[view.device].free for view in analysis.devices if view.device in picture.spaces
     }
-    domains = device_domains([view for view in analysis.devices if view.placed and free_bytes.get(view.device)])
+    domains = device_domains([view for view in analysis.devices if view.is_placeable and free_bytes.get(view.device)])
     writes = list(_predict_writes(picture, policies, domains))
     serving = len(LossAnalysis(picture, without=off.difference(going)).nodes)
     return Preflight(
@@ -67,7 +67,7 @@ def preflight(picture: SurvivalSnapshot, going: Collection[NodeId], policies: Ma
         warnings=("one more failure may stop the cluster until the failover is reverted",)
         if cost.votes_spare == 0
         else (),
-        refusals=(*(text for text, possible in writes if not possible), *picture.stock.doubts()),
+        refusals=(*(text for text, possible in writes if not possible), *picture.stock.list_caveats()),
         blockers=tuple(_list_blockers(analysis, cost, going)),
     )
 
@@ -103,14 +103,14 @@ def _predict_writes(
     if snapshot.layout is None:
         return
     for policy, bucket in sorted(policies.items(), key=lambda item: item[1]):
-        wanted = choice_on(policy, snapshot.layout, snapshot.topology).profile
+        wanted = choose_for_layout(policy, snapshot.layout, snapshot.topology).profile
         goal = Goal.NONE if policy.allow_fallback else policy.goal
-        profiles = (wanted, *stand_ins(wanted))
+        profiles = (wanted, *list_equivalent_profiles(wanted))
         usable = next(
             (
                 profile
                 for profile in profiles
-                if not shortfall(profile, domains) and profile_keeps(goal, profile, domains)
+                if not describe_shortfall(profile, domains) and profile_meets_goal(goal, profile, domains)
             ),
             None,
         )
@@ -121,7 +121,7 @@ def _predict_writes(
             )
         elif (
             profiles[-1].kind is Kind.COPIES
-            and all(keeps(g, domains, data=1, parity=1) for g in (Goal.NODE, goal))
+            and all(meets_goal(g, domains, data=1, parity=1) for g in (Goal.NODE, goal))
             and domains.nodes > 1
         ):
             yield f"{wanted.scheme} is temporarily written with fewer copies", True
@@ -140,4 +140,4 @@ def _list_estimates(cost: Cost, serving: int, left: int, room: int) -> Iterator[
 
 
 def _name_groups(groups: Collection[GroupId]) -> str:
-    return listed([group_name(group) for group in groups])
+    return format_group_names([group_name(group) for group in groups])

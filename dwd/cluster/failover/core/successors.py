@@ -42,18 +42,22 @@ def best_successors(group: GroupFacts, takers: Collection[NodeId]) -> tuple[Node
 
 
 def priority_of(group: GroupFacts, node: NodeId) -> int:
-    member = group.configuration.on_node(node)
+    member = group.configuration.find_on_node(node)
     return 0 if member is None else member.priority
 
 
-def moves_away(groups: Sequence[GroupFacts], going: Collection[NodeId], takers: frozenset[NodeId]) -> tuple[Move, ...]:
+def plan_failover_moves(
+    groups: Sequence[GroupFacts], going: Collection[NodeId], takers: frozenset[NodeId]
+) -> tuple[Move, ...]:
     """Returns the next moves off the departing nodes, each to the successor that leads the fewest groups."""
     takers = takers.difference(going)
     staying = {group.group for group in groups if group.leader not in going}
     return plan_moves(_group_by_leader(groups, takers), takers=takers, resting=staying, moves_max=MOVES_MAX)
 
 
-def moves_back(groups: Sequence[GroupFacts], coming: Collection[NodeId], takers: frozenset[NodeId]) -> tuple[Move, ...]:
+def plan_failback_moves(
+    groups: Sequence[GroupFacts], coming: Collection[NodeId], takers: frozenset[NodeId]
+) -> tuple[Move, ...]:
     """Returns the next moves that give the returning nodes their share of leaderships."""
     wanted = {
         group.group

@@ -25,7 +25,7 @@ from dwd.cluster.sharding.core.forecast import Seasons
 from dwd.cluster.sharding.core.keys import KeyLoad
 from dwd.cluster.sharding.core.replica_moves import Holding, next_move
 from dwd.cluster.sharding.core.rules import Rules
-from dwd.cluster.sharding.core.split_policy import calls_for_split, split_of
+from dwd.cluster.sharding.core.split_policy import needs_split, plan_shard_split
 from dwd.cluster.sharding.core.watch import Watch
 from dwd.meta.core.control.lookup import node_name
 from dwd.meta.core.control.queries import Topology
@@ -59,7 +59,7 @@ class Situation:
 
 
 class ShardBalancer:
-    """In each window, call `observe`, then `keys_wanted`, then `decide` with those keys."""
+    """In each window, call `observe`, then `list_split_candidates`, then `decide` with those keys."""
 
     def __init__(self, seasons: Mapping[GroupId, Seasons] | None = None) -> None:
         """Starts from `seasons`, the seasonal load patterns that an earlier control leader learned."""
@@ -86,13 +86,13 @@ class ShardBalancer:
                 watch.rest = max(watch.rest, LOOK_AGAIN_WINDOWS)
         self._windows += 1
 
-    def keys_wanted(self, seen: Situation) -> tuple[ShardFacts, ...]:
+    def list_split_candidates(self, seen: Situation) -> tuple[ShardFacts, ...]:
         """Returns the shards that most need a split. `decide` needs their key samples."""
         criteria = seen.rules.criteria
         if criteria is None or seen.rules.paused:
             return ()
         overloaded = [
-            shard for shard in self._list_eligible(seen) if calls_for_split(shard, self.watches[shard.group], criteria)
+            shard for shard in self._list_eligible(seen) if needs_split(shard, self.watches[shard.group], criteria)
         ]
         return tuple(sorted(overloaded, key=lambda shard: -seen.rules.pressure(shard).share)[:SPLITS_LOOKED_AT])
 
@@ -118,9 +118,9 @@ class ShardBalancer:
     def _propose_actions(
         self, seen: Situation, keys: Mapping[GroupId, KeyLoad], criteria: Criteria
     ) -> Iterator[Decision]:
-        for shard in self.keys_wanted(seen):
+        for shard in self.list_split_candidates(seen):
             if shard.group in keys:
-                yield split_of(shard, self.watches[shard.group], keys[shard.group], seen.rules, criteria)
+                yield plan_shard_split(shard, self.watches[shard.group], keys[shard.group], seen.rules, criteria)
         if merge := self._propose_merge(seen, criteria):
             yield merge
         if self._windows >= criteria.hot_windows and not seen.job and (move := self._propose_move(seen, criteria)):
@@ -185,17 +185,19 @@ def _apply_limits(proposal: Decision, state: Situation) -> Decision:
     if proposal.held:
         return proposal
     if proposal.action is Action.SPLIT and len(state.shards) >= SHARDS_A_NODE_MAX * len(state.topology.nodes):
-        return proposal.noting(f"the limit of {SHARDS_A_NODE_MAX} shards per node is reached; add nodes", Hold.TOO_MANY)
+        return proposal.with_remark(
+            f"the limit of {SHARDS_A_NODE_MAX} shards per node is reached; add nodes", Hold.TOO_MANY
+        )
     if in_the_way := _describe_blocking_job(proposal, state):
-        return proposal.noting(in_the_way, Hold.OTHER_JOB)
+        return proposal.with_remark(in_the_way, Hold.OTHER_JOB)
     if proposal.keeps_gap and (left := ledger.gap_left_seconds(state.now_ms, rules.gap_seconds)):
-        return proposal.noting(f"the minimum gap after the last change ends in {format_duration(left)}", Hold.GAP)
+        return proposal.with_remark(f"the minimum gap after the last change ends in {format_duration(left)}", Hold.GAP)
     budget = daily_budget(sum(shard.objects for shard in state.shards), rules.budget_share)
     keys = counted(proposal.keys, "key", commas=True)
     spending = f"moves about {keys}; {ledger.spent(state.now_ms):,} of the daily budget of {budget:,} used"
     if not ledger.allows(proposal.keys, budget, state.now_ms):
-        return proposal.noting(spending, Hold.BUDGET)
-    return proposal.noting(spending, Hold.DRY_RUN if rules.dry_run else None)
+        return proposal.with_remark(spending, Hold.BUDGET)
+    return proposal.with_remark(spending, Hold.DRY_RUN if rules.dry_run else None)
 
 
 def _describe_blocking_job(proposal: Decision, state: Situation) -> str:

@@ -42,7 +42,7 @@ class ChangeBudget:
         spent = self.spent(now_ms)
         return not spent or spent + keys <= budget
 
-    def charged(self, keys: int, now_ms: int, *, begins_gap: bool) -> ChangeBudget:
+    def with_charge(self, keys: int, now_ms: int, *, begins_gap: bool) -> ChangeBudget:
         recent = self._list_recent(now_ms)
         others = [hour for hour in recent if hour.unix_ms // HOUR_MS != now_ms // HOUR_MS]
         this_hour = Spending(unix_ms=now_ms, keys=keys + sum(hour.keys for hour in recent if hour not in others))

@@ -43,14 +43,14 @@ FROM_NODES: Mapping[Mode, int] = {Mode.MANUAL: 1, Mode.CONSERVATIVE: 2, Mode.AGG
 """The minimum number of nodes at which the intelligent mode selects each mode."""
 
 
-def effective(chosen: Mode, nodes: int) -> Mode:
+def resolve_mode(chosen: Mode, nodes: int) -> Mode:
     """Returns the mode in effect, resolving the intelligent mode by the number of nodes."""
     if chosen is not Mode.INTELLIGENT:
         return chosen
     return max((mode for mode, least in FROM_NODES.items() if nodes >= least), key=FROM_NODES.__getitem__)
 
 
-def picked_for(mode: Mode) -> str:
+def format_node_range(mode: Mode) -> str:
     """Returns the cluster sizes at which the intelligent mode selects `mode`, such as "2-9", or an empty string."""
     least = FROM_NODES.get(mode)
     if least is None:

@@ -51,14 +51,14 @@ class Decision:
     held: Hold | None = None
 
     @property
-    def chosen(self) -> str:
+    def outcome_text(self) -> str:
         return self.aim if self.held is None else f"do not {self.aim}: {self.held}"
 
-    def noting(self, remark: str, held: Hold | None = None) -> Decision:
+    def with_remark(self, remark: str, held: Hold | None = None) -> Decision:
         """Returns a copy with the remark added, and deferred if `held` is given."""
         return replace(self, considered=(*self.considered, remark), held=self.held or held)
 
-    def warned(self, warnings: Sequence[str]) -> Decision:
+    def with_warnings(self, warnings: Sequence[str]) -> Decision:
         """Returns a copy with the plan's warnings added. Any warning stops a merge, since merges are optional."""
         held = Hold.REFUSED if warnings and self.action is Action.MERGE else self.held
         return replace(self, considered=(*self.considered, *warnings), held=held)

@@ -78,7 +78,7 @@ class ShardFacts:
         return tuple(member.node for member in self.members.voters())
 
 
-def combined(ranges: Sequence[ShardRange], reports: Iterable[Report]) -> tuple[ShardFacts, ...]:
+def combine_shard_reports(ranges: Sequence[ShardRange], reports: Iterable[Report]) -> tuple[ShardFacts, ...]:
     """Combines the reports for each shard, in key order. If two nodes claim to lead, the later term wins."""
     by_group: defaultdict[GroupId, list[Report]] = defaultdict(list)
     for report in reports:

@@ -42,14 +42,14 @@ class Seasons:
     daily: tuple[float | None, ...] = (None,) * SLOTS_A_DAY
     weekly: tuple[float, ...] = (0.0,) * HOURS_A_WEEK
 
-    def expected(self, slot: int) -> float | None:
+    def predict_load(self, slot: int) -> float | None:
         """Returns the expected load in a 15-minute slot since the Unix epoch, or None if there is no data for it."""
         daily = self.daily[slot % SLOTS_A_DAY]
         if self.base is None or daily is None:
             return None
         return max(0.0, math.expm1(self.base + daily + self.weekly[slot // SLOTS_A_HOUR % HOURS_A_WEEK]))
 
-    def having_seen(self, slot: int, load: float) -> Seasons:
+    def with_observation(self, slot: int, load: float) -> Seasons:
         """Returns a copy updated with the mean load of one 15-minute slot."""
         of_day, of_week = slot % SLOTS_A_DAY, slot // SLOTS_A_HOUR % HOURS_A_WEEK
         daily, weekly, seen = list(self.daily), list(self.weekly), math.log1p(load)
@@ -65,7 +65,7 @@ class Seasons:
         return Seasons(base=base, daily=tuple(daily), weekly=tuple(weekly))
 
     @property
-    def have_shape(self) -> bool:
+    def has_daily_pattern(self) -> bool:
         """Whether there is a daily pattern worth saving. An idle shard has none."""
         return any(self.daily)
 
@@ -104,7 +104,7 @@ class Forecaster:
         return self._error_sum / self._actual_sum if len(self.checks) >= CHECKS_MIN else None
 
     @property
-    def trusted(self) -> bool:
+    def is_accurate(self) -> bool:
         return self.error is not None and self.error <= ERROR_MAX
 
     def observe(self, load: float, unix_ms: int) -> None:
@@ -119,29 +119,32 @@ class Forecaster:
         else:
             self._level = load
         self.load, self._unix_ms = load, unix_ms
-        self._forecasts.append(self.ahead(HORIZON))
+        self._forecasts.append(self.forecast(HORIZON))
 
-    def ahead(self, windows: int) -> float:
+    def forecast(self, windows: int) -> float:
         """Forecasts the load `windows` ahead, from the trend, or from the seasons if they predict a greater rise."""
         steady = median(self._rises) if self._rises else 0.0
         by_trend = max(0.0, self._level + windows * min(self._trend, steady, key=abs))
-        now = self.seasons.expected(self._unix_ms // SLOT_MS)
-        then = self.seasons.expected((self._unix_ms + windows * self.window_seconds * 1_000) // SLOT_MS)
+        now = self.seasons.predict_load(self._unix_ms // SLOT_MS)
+        then = self.seasons.predict_load((self._unix_ms + windows * self.window_seconds * 1_000) // SLOT_MS)
         if now is None or then is None or then <= now * SEASONAL_RISE_MIN:
             return by_trend
         return max(by_trend, then)
 
-    def crossing(self, limit: float) -> int | None:
+    def predict_windows_to_limit(self, limit: float) -> int | None:
         """Returns in how many windows the forecast first reaches the limit; None if not within the horizon."""
         slots = range(self._unix_ms // SLOT_MS, (self._unix_ms + HORIZON * self.window_seconds * 1_000) // SLOT_MS + 1)
-        if max(self.ahead(1), self.ahead(HORIZON), *(self.seasons.expected(slot) or 0.0 for slot in slots)) < limit:
+        if (
+            max(self.forecast(1), self.forecast(HORIZON), *(self.seasons.predict_load(slot) or 0.0 for slot in slots))
+            < limit
+        ):
             return None  # a trend is highest at one of its ends; this spares most shards the search
-        return next((windows for windows in range(1, HORIZON + 1) if self.ahead(windows) >= limit), None)
+        return next((windows for windows in range(1, HORIZON + 1) if self.forecast(windows) >= limit), None)
 
     def peak_of_day(self) -> float:
         """Returns the highest load that the seasons expect within 24 hours."""
         slot = self._unix_ms // SLOT_MS
-        return max(self.seasons.expected(slot + later) or 0.0 for later in range(SLOTS_A_DAY))
+        return max(self.seasons.predict_load(slot + later) or 0.0 for later in range(SLOTS_A_DAY))
 
     def _check(self, check: Check) -> None:
         decay = 1 - 1 / CHECKS_KEPT
@@ -152,6 +155,6 @@ class Forecaster:
     def _learn_season(self, load: float, unix_ms: int) -> None:
         slot = self._unix_ms // SLOT_MS
         if self._slot_loads and slot != unix_ms // SLOT_MS:
-            self.seasons = self.seasons.having_seen(slot, sum(self._slot_loads) / len(self._slot_loads))
+            self.seasons = self.seasons.with_observation(slot, sum(self._slot_loads) / len(self._slot_loads))
             self._slot_loads.clear()
         self._slot_loads.append(load)

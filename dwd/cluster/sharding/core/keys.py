@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from enum import StrEnum
 
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.frozen import frozen
 from dwd.meta.core.load_sketch import HOT_KEYS, LoadSketch
 from dwd.meta.core.shard.ranges import LAST
@@ -84,7 +84,7 @@ def key_load(recent: LoadSketch, recent_seconds: float, earlier: LoadSketch, ear
     )
 
 
-def summed(parts: Sequence[KeyLoad]) -> KeyLoad:
+def sum_key_loads(parts: Sequence[KeyLoad]) -> KeyLoad:
     """Sums the replicas' key loads, and keeps the HOT_KEYS hottest keys.
 
     A replica that does not list a key contributes its `unlisted` bound, which also counts as error.
@@ -108,7 +108,7 @@ def summed(parts: Sequence[KeyLoad]) -> KeyLoad:
     )
 
 
-def load_median(load: KeyLoad, start: bytes, end: bytes, *, trickle: float) -> Median:
+def find_load_median(load: KeyLoad, start: bytes, end: bytes, *, trickle: float) -> Median:
     """Finds the key within a shard's bounds that divides its load most evenly.
 
     The shard counts as idle below `trickle` operations per second.
@@ -136,7 +136,7 @@ def key_text(key: bytes) -> str:
     if key == LAST:
         return ""
     text = key.replace(b"\0", b"/", 1).decode(errors="backslashreplace")
-    return visible(text)
+    return escape_invisible(text)
 
 
 def _weigh_sample(tally: LoadSketch, seconds: float) -> Sample:

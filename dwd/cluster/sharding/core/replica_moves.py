@@ -20,7 +20,7 @@ from dwd.cluster.sharding.core.facts import ShardFacts
 from dwd.meta.core.absences import AbsenceKind, absences
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Domain, Liveness, NodeStanding
-from dwd.meta.core.membership import pin_of, wanted
+from dwd.meta.core.membership import compute_target_members, pin_of
 
 GAP = 2
 """The minimum difference in replica counts that causes a move. At 1, a replica would move back and forth."""
@@ -60,16 +60,17 @@ def next_move(
     """
     nodes = _Nodes(topology, shards)
     notices = (absence for kind in AbsenceKind for absence in absences(topology, kind).values())
-    away = {absence.node for absence in notices if absence.holds(up_before_ms)}
+    away = {absence.node for absence in notices if absence.is_active(up_before_ms)}
     targets = [
         taker for taker in nodes.takers if nodes.up_since_ms[taker.node] <= up_before_ms and taker.node not in away
     ]
-    movable = {shard.group for shard in shards if shard.group not in resting and nodes.at_rest(shard)}
-    for moves in (nodes.fillings(targets), nodes.reliefs(targets, busy)):
+    movable = {shard.group for shard in shards if shard.group not in resting and nodes.is_stable(shard)}
+    for moves in (nodes.propose_count_moves(targets), nodes.propose_load_moves(targets, busy)):
         for move in islice(
-            (option for option in moves if option.shard.group in movable and nodes.suits(option)), TRIES_MAX
+            (option for option in moves if option.shard.group in movable and nodes.passes_quick_checks(option)),
+            TRIES_MAX,
         ):
-            if would_stay(topology, move.shard, move.source.node, move.target.node):
+            if is_move_stable(topology, move.shard, move.source.node, move.target.node):
                 return move
     return None
 
@@ -78,15 +79,15 @@ def best_target(topology: Topology, shards: Sequence[ShardFacts], shard: ShardFa
     """Returns the emptiest node that could take the replica, preferring nodes that automatic placement would keep."""
     takers = sorted(_Nodes(topology, shards).takers, key=lambda taker: (taker.replicas, taker.node))
     off = absences(topology, AbsenceKind.FAILOVER)
-    free = [taker.node for taker in takers if taker.node not in off and shard.members.on_node(taker.node) is None]
-    return next((node for node in free if would_stay(topology, shard, source, node)), free[0] if free else None)
+    free = [taker.node for taker in takers if taker.node not in off and shard.members.find_on_node(taker.node) is None]
+    return next((node for node in free if is_move_stable(topology, shard, source, node)), free[0] if free else None)
 
 
-def would_stay(topology: Topology, shard: ShardFacts, source: NodeId, target: NodeId) -> bool:
+def is_move_stable(topology: Topology, shard: ShardFacts, source: NodeId, target: NodeId) -> bool:
     """Returns whether the cluster would leave the voters as they are after this move. Raises Corrupt."""
     members = tuple(replace(voter, node=target) if voter.node == source else voter for voter in shard.members.voters())
     after = replace(shard.members, members=members)
-    return set(wanted(topology, shard.group, after).voting) == {voter.node for voter in members}
+    return set(compute_target_members(topology, shard.group, after).voting) == {voter.node for voter in members}
 
 
 def _compute_replica_load(shard: ShardFacts) -> float:
@@ -117,15 +118,15 @@ class _Nodes:
             for node, held in self._held.items()
         ]
 
-    def at_rest(self, shard: ShardFacts) -> bool:
+    def is_stable(self, shard: ShardFacts) -> bool:
         """Returns whether all members are active voters that are up, and no split or membership change is running."""
         voters = shard.voters
         settled = not shard.members.is_joint and len(voters) == len(shard.members.members)
         settled = settled and self._topology.shard_map.resharding_of(shard.group) is None
         return settled and all(node in self._domains for node in voters)
 
-    def suits(self, move: Move) -> bool:
-        """Returns whether the move passes the cheap checks, which avoid most calls to `would_stay`."""
+    def passes_quick_checks(self, move: Move) -> bool:
+        """Returns whether the move passes the cheap checks, which avoid most calls to `is_move_stable`."""
         shard, source, target = move.shard, move.source.node, move.target.node
         priorities = {member.node: member.priority for member in shard.members.members}
         if target in priorities or priorities[source] == max(priorities.values()) > min(priorities.values()):
@@ -134,7 +135,7 @@ class _Nodes:
         as_spread = _count_neighbors(self._domains[target], others) <= _count_neighbors(self._domains[source], others)
         return as_spread and pin_of(self._topology, shard.group) is None
 
-    def fillings(self, targets: Sequence[Holding]) -> Iterator[Move]:
+    def propose_count_moves(self, targets: Sequence[Holding]) -> Iterator[Move]:
         """Yields moves from full nodes to empty ones. The replica that best evens out their load comes first."""
         emptiest = self._limit_per_zone(sorted(targets, key=lambda item: (item.replicas, item.operations, item.node)))
         for source in self._limit_per_zone(
@@ -146,7 +147,7 @@ class _Nodes:
                 for _, shard in self._rank_replicas(source, target):
                     yield Move(shard=shard, source=source, target=target, fills=True)
 
-    def reliefs(self, targets: Sequence[Holding], busy: float) -> Iterator[Move]:
+    def propose_load_moves(self, targets: Sequence[Holding], busy: float) -> Iterator[Move]:
         """Yields moves from busy nodes to lightly loaded nodes whose replica count is no higher."""
         calmest = self._limit_per_zone(sorted(targets, key=lambda item: (item.operations, item.node)))
         sources = (item for item in self.takers if item.operations >= busy)

@@ -9,7 +9,7 @@ from dwd.base.policy import Tier
 from dwd.base.settings.declaration import AnySetting, Setting
 from dwd.base.settings.kinds import SWITCH, Duration, OneOf, Real, Size, Whole
 from dwd.base.units import DAY_SECONDS, GIB, KIB, MIB, format_bytes
-from dwd.cluster.sharding.core.criteria import CRITERIA, Criteria, Mode, effective
+from dwd.cluster.sharding.core.criteria import CRITERIA, Criteria, Mode, resolve_mode
 from dwd.cluster.sharding.core.facts import ShardFacts
 from dwd.meta.core.control.queries import Topology
 
@@ -142,7 +142,7 @@ class Rules:
         return self.thresholds[0] * self.split_at
 
     @property
-    def trickle(self) -> float:
+    def idle_threshold(self) -> float:
         """The operations per second below which a shard counts as idle."""
         return self.thresholds[0] * TRICKLE_SHARE
 
@@ -157,7 +157,7 @@ class Rules:
     def pressure(self, *shards: ShardFacts) -> Pressure:
         return self._compute_pressure(range(len(THRESHOLDS)), shards)
 
-    def limits(self) -> tuple[str, ...]:
+    def describe_limits(self) -> tuple[str, ...]:
         """Returns the limits in words."""
         return tuple(
             words(threshold * self.split_at) for words, threshold in zip(_FORMATTERS, self.thresholds, strict=True)
@@ -175,7 +175,7 @@ def rules_of(topology: Topology) -> Rules:
     chosen = MODE.of(topology)
     return Rules(
         chosen=chosen,
-        mode=effective(chosen, max(1, len(topology.nodes))),
+        mode=resolve_mode(chosen, max(1, len(topology.nodes))),
         paused=PAUSED.of(topology),
         dry_run=DRY_RUN.of(topology),
         window_seconds=WINDOW.of(topology),

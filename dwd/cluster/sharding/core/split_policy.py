@@ -9,7 +9,7 @@ from dwd.cluster.sharding.core.criteria import Criteria
 from dwd.cluster.sharding.core.decisions import Action, Decision, Hold
 from dwd.cluster.sharding.core.facts import ShardFacts
 from dwd.cluster.sharding.core.forecast import CHECKS_MIN, ERROR_MAX, HORIZON
-from dwd.cluster.sharding.core.keys import KeyLoad, Median, Spread, key_text, load_median
+from dwd.cluster.sharding.core.keys import KeyLoad, Median, Spread, find_load_median, key_text
 from dwd.cluster.sharding.core.rules import Rules
 from dwd.cluster.sharding.core.watch import Watch
 
@@ -17,12 +17,12 @@ OBJECTS_MIN = 2
 """A shard with fewer objects has no median key, however large they are."""
 
 
-def calls_for_split(shard: ShardFacts, watch: Watch, criteria: Criteria) -> bool:
+def needs_split(shard: ShardFacts, watch: Watch, criteria: Criteria) -> bool:
     large = watch.large if shard.objects >= OBJECTS_MIN else 0
     return max(watch.busy, large, watch.foreseen) >= criteria.hot_windows
 
 
-def split_of(shard: ShardFacts, watch: Watch, keys: KeyLoad, rules: Rules, criteria: Criteria) -> Decision:
+def plan_shard_split(shard: ShardFacts, watch: Watch, keys: KeyLoad, rules: Rules, criteria: Criteria) -> Decision:
     """Chooses where to split a shard. If the load gives no split key, a large shard is split at its median key."""
     split = Decision(
         shard=shard.group,
@@ -32,7 +32,7 @@ def split_of(shard: ShardFacts, watch: Watch, keys: KeyLoad, rules: Rules, crite
         aim="split",
         keys=shard.objects // 2,
     )
-    median = load_median(keys, shard.start, shard.end, trickle=rules.trickle)
+    median = find_load_median(keys, shard.start, shard.end, trickle=rules.idle_threshold)
     if watch.busy >= criteria.hot_windows:
         pressure = rules.load_pressure(shard)
         split = _split_by_load(
@@ -63,9 +63,9 @@ def _split_by_load(split: Decision, median: Median, share: float) -> Decision:
     """Splits at the load median, if that helps. `share` is the current or forecast load relative to the limit."""
     holds = {Spread.IDLE: Hold.NO_KEYS, Spread.SINGLE_KEY: Hold.SINGLE_KEY, Spread.MOVING: Hold.MOVING_LOAD}
     if median.spread is Spread.SINGLE_KEY and median.key and share * (1 - median.hottest_share) >= 1:
-        split = split.noting(f"the other keys are above the limit even without {key_text(median.hottest)}")
+        split = split.with_remark(f"the other keys are above the limit even without {key_text(median.hottest)}")
     else:
-        split = split.noting(describe(median), holds.get(median.spread))
+        split = split.with_remark(describe(median), holds.get(median.spread))
     if split.held:
         return split
     return replace(split, arguments={**split.arguments, "at": median.key.hex()}, aim=f"split at {key_text(median.key)}")
@@ -73,17 +73,17 @@ def _split_by_load(split: Decision, median: Median, share: float) -> Decision:
 
 def _split_by_forecast(split: Decision, watch: Watch, median: Median, rules: Rules) -> Decision:
     forecaster, limit = watch.forecaster, rules.operations_limit
-    when = format_duration((forecaster.crossing(limit) or HORIZON) * rules.window_seconds)
+    when = format_duration((forecaster.predict_windows_to_limit(limit) or HORIZON) * rules.window_seconds)
     seen = f"{forecaster.load:,.0f} operations/s; the forecast reaches the limit of {limit:,.0f} in {when}"
     split, error = replace(split, seen=seen), forecaster.error
     if error is None:
-        return split.noting(f"fewer than {CHECKS_MIN} forecasts have been validated so far", Hold.FORECAST_ERROR)
+        return split.with_remark(f"fewer than {CHECKS_MIN} forecasts have been validated so far", Hold.FORECAST_ERROR)
     remark = f"past forecasts were off by {error:.0%}; the limit is {ERROR_MAX:.0%}"
-    if not forecaster.trusted:
-        return split.noting(remark, Hold.FORECAST_ERROR)
+    if not forecaster.is_accurate:
+        return split.with_remark(remark, Hold.FORECAST_ERROR)
     if median.spread is Spread.IDLE:
-        return _split_at_key_median(split.noting(remark).noting(describe(median)))
-    return _split_by_load(split.noting(remark), median, forecaster.ahead(HORIZON) / limit)
+        return _split_at_key_median(split.with_remark(remark).with_remark(describe(median)))
+    return _split_by_load(split.with_remark(remark), median, forecaster.forecast(HORIZON) / limit)
 
 
 def _split_at_key_median(split: Decision) -> Decision:

@@ -37,7 +37,7 @@ class Watch:
             return
         self.busy = _update_streak(self.busy, rules.load_pressure(shard).share)
         self.large = _update_streak(self.large, rules.size_pressure(shard).share)
-        crosses = criteria.forecasts and self.forecaster.crossing(rules.operations_limit) is not None
+        crosses = criteria.forecasts and self.forecaster.predict_windows_to_limit(rules.operations_limit) is not None
         self.foreseen = self.foreseen + 1 if crosses else 0
         together = rules.pressure(shard, right).share * criteria.split_at if right and right.leader else math.inf
         self.cold = self.cold + 1 if together < criteria.merge_below else 0

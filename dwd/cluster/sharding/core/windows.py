@@ -10,7 +10,7 @@ from dataclasses import field
 
 from dwd.base.frozen import frozen
 from dwd.cluster.sharding.core.facts import Load
-from dwd.cluster.sharding.core.keys import KeyLoad, key_load, summed
+from dwd.cluster.sharding.core.keys import KeyLoad, key_load, sum_key_loads
 from dwd.meta.core.load_sketch import LoadSketch, Traffic
 
 FADE = 0.5
@@ -35,7 +35,7 @@ class Windows:
         self._faded = [0.0] * len(_list_counters(self._running, 0.0))
 
     def add(self, traffic: Traffic) -> None:
-        self._running.absorb(traffic)
+        self._running.merge_from(traffic)
 
     def close(self, now: float, length: float) -> None:
         """Ends the running window."""
@@ -62,10 +62,10 @@ class Windows:
         parts = []
         for running, last, earlier in kinds:
             recent = LoadSketch()
-            recent.absorb(last)
-            recent.absorb(running)
+            recent.merge_from(last)
+            recent.merge_from(running)
             parts.append(key_load(recent, seconds, earlier, max(self._earlier.seconds, SECONDS_MIN)))
-        return summed(parts)
+        return sum_key_loads(parts)
 
     def _compute_sums(self, now: float, length: float) -> list[float]:
         seconds = now - self._began

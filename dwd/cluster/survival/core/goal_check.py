@@ -18,7 +18,7 @@ from dwd.cluster.survival.core.goals import BucketGoal, GoalChecker
 from dwd.cluster.survival.core.snapshot import BlockCounts, SurvivalSnapshot
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness
-from dwd.meta.core.membership import pin_of, wanted
+from dwd.meta.core.membership import compute_target_members, pin_of
 from dwd.raft.core.types import Configuration, Member, MemberRole
 
 _UNPINNED = GroupId(-1)
@@ -48,14 +48,14 @@ def require_achievable(
         )
     )
     for aim in aims:
-        if obstacle := checker.obstacle(aim):
+        if obstacle := checker.find_obstacle(aim):
             whose = f"bucket {aim.bucket}" if aim.bucket else "new buckets"
             message = f"{whose} could not survive the loss of a {aim.policy.goal}: {obstacle.reason}"
             raise SafetyRefused("survival.cannot_be_kept", message, hint=obstacle.remedy)
 
 
 def _build_desired_group(topology: Topology, group: GroupId) -> GroupFacts:
-    aim = wanted(topology, group, Configuration(members=()))
+    aim = compute_target_members(topology, group, Configuration(members=()))
     members = tuple(
         Member(node=node, replica=ReplicaId(place), role=MemberRole.VOTER if node in aim.voters else MemberRole.WITNESS)
         for place, node in enumerate(aim.voting, 1)

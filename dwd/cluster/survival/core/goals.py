@@ -18,7 +18,7 @@ from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.base.policy import AUTO, Goal, Policy
 from dwd.base.units import counted
 from dwd.blocks.placement.core.profiles import Profile
-from dwd.blocks.placement.policies import choice_on
+from dwd.blocks.placement.policies import choose_for_layout
 from dwd.cluster.decommission.core.facts import group_name
 from dwd.cluster.survival.core.loss_analysis import LossAnalysis
 from dwd.cluster.survival.core.snapshot import BlockCounts, SurvivalSnapshot
@@ -56,11 +56,11 @@ class GoalChecker:
         self._fatal: dict[tuple[LossAnalysis, Goal], Mapping[GroupId, Hashable]] = {}
         self._written: dict[Policy, Profile] = {}
 
-    def judge(self, aim: BucketGoal) -> GoalStatus:
+    def check_goal(self, aim: BucketGoal) -> GoalStatus:
         kept = GoalStatus(state=GoalState.KEPT, reason=f"any one {aim.policy.goal} can be lost")
-        return self.obstacle(aim) or self._check_stored(aim) or self._check_risk(aim) or kept
+        return self.find_obstacle(aim) or self._check_stored(aim) or self._check_risk(aim) or kept
 
-    def obstacle(self, aim: BucketGoal) -> GoalStatus | None:
+    def find_obstacle(self, aim: BucketGoal) -> GoalStatus | None:
         """Returns why the goal cannot be kept for new objects on this cluster, if it cannot."""
         layout, goal = self._snapshot.layout, aim.policy.goal
         if layout is None:
@@ -69,10 +69,10 @@ class GoalChecker:
         if reason := self._check_quorum(self._mended, aim):
             return _not_kept(reason, f"{more}: a quorum needs three")
         if aim.policy not in self._written:
-            choice = choice_on(aim.policy, layout, self._snapshot.topology)
+            choice = choose_for_layout(aim.policy, layout, self._snapshot.topology)
             self._written[aim.policy] = choice.meanwhile or choice.profile
         written = self._written[aim.policy]
-        domain = self._mended.fatal_to_blocks(goal, written, (layout,))
+        domain = self._mended.find_fatal_domain(goal, written, (layout,))
         if domain is None:
             return None
         alternative = (
@@ -81,44 +81,45 @@ class GoalChecker:
             else f", or run `dwctl bucket set-profile {aim.bucket} auto`"
         )
         return _not_kept(
-            f"profile {written.scheme} does not survive the loss of {self._now.named(goal, domain)}", more + alternative
+            f"profile {written.scheme} does not survive the loss of {self._now.format_domain(goal, domain)}",
+            more + alternative,
         )
 
     def _check_stored(self, aim: BucketGoal) -> GoalStatus | None:
         goal, layouts = aim.policy.goal, (self._snapshot.layout,) if self._snapshot.layout else ()
         for scheme, blocks in aim.stock.blocks.items():
-            if (domain := self._mended.fatal_to_blocks(goal, scheme, layouts)) is not None:
+            if (domain := self._mended.find_fatal_domain(goal, scheme, layouts)) is not None:
                 return _not_kept(
                     f"{counted(blocks, 'block')} of {scheme.scheme} would not survive the loss of "
-                    f"{self._now.named(goal, domain)}",
+                    f"{self._now.format_domain(goal, domain)}",
                     f"rewrite them: `dwctl bucket set-profile {aim.bucket} {aim.policy.profile or AUTO}`",
                 )
         return None
 
     def _check_risk(self, aim: BucketGoal) -> GoalStatus | None:
-        goal, now = aim.policy.goal, self._now.now()
+        goal, now = aim.policy.goal, self._now.compute_current_margin()
         down = "bring the failed nodes or devices back online; see `dwctl topology tree`"
         if not {CONTROL_GROUP, *aim.shards}.isdisjoint(now.stopped):
             return _at_risk("its metadata has no quorum", down)
         if reason := self._check_quorum(self._now, aim):
             return _at_risk(reason, down)
         for scheme in aim.stock.blocks:
-            if (domain := self._now.fatal_to_blocks(goal, scheme, self._snapshot.list_layouts(scheme))) is not None:
-                lost = self._now.named(goal, domain)
+            if (domain := self._now.find_fatal_domain(goal, scheme, self._snapshot.list_layouts(scheme))) is not None:
+                lost = self._now.format_domain(goal, domain)
                 reason = f"blocks with profile {scheme.scheme} would be unreadable without {lost}"
                 moving = len(self._now.devices) == len(self._mended.devices)
                 return _at_risk(reason, "wait until blocks have moved: `dwctl heal status`" if moving else down)
-        doubts = aim.stock.doubts()
+        doubts = aim.stock.list_caveats()
         return _at_risk("; ".join(doubts), "see `dwctl heal status`") if doubts else None
 
     def _check_quorum(self, analysis: LossAnalysis, aim: BucketGoal) -> str:
         goal = aim.policy.goal
         if (analysis, goal) not in self._fatal:
-            self._fatal[analysis, goal] = analysis.fatal_to_groups(goal)
+            self._fatal[analysis, goal] = analysis.find_quorum_risks(goal)
         fatal = self._fatal[analysis, goal]
         for group in (CONTROL_GROUP, *aim.shards):
             if group in fatal:
-                return f"{group_name(group)} would have no quorum without {analysis.named(goal, fatal[group])}"
+                return f"{group_name(group)} would have no quorum without {analysis.format_domain(goal, fatal[group])}"
         return ""
 
 

@@ -3,7 +3,7 @@
 It takes one pass over the partitions for each level and width, and one over the groups for each level. So the work does
 not grow with the number of domains queried.
 
-Hazard: blocks are assumed to be placed according to their layout. `BlockCounts.doubts` reports those that are not.
+Hazard: blocks are assumed to be placed according to their layout. `BlockCounts.list_caveats` reports those that are not.
 """
 
 from __future__ import annotations
@@ -76,11 +76,11 @@ class LossAnalysis:
         self._losses: dict[tuple[LayoutEpoch, int, Goal], FragmentLosses] = {}
         self._votes: dict[Goal, _Votes] = {}
 
-    def now(self) -> Cost:
+    def compute_current_margin(self) -> Cost:
         """Returns the redundancy that is left now, before any further loss."""
-        return self.cost(Goal.ZONE, None)
+        return self.compute_loss_cost(Goal.ZONE, None)
 
-    def cost(self, level: Goal, domain: Hashable) -> Cost:
+    def compute_loss_cost(self, level: Goal, domain: Hashable) -> Cost:
         """Returns the redundancy left after losing the domain. Devices store no metadata, so they cost no votes."""
         spares = {
             scheme.scheme: scheme.parity - max(losses.then.get(domain, losses.now) for losses in per_layout)
@@ -99,7 +99,7 @@ class LossAnalysis:
             stopped=(*self._stopped, *votes.stopped.get(domain, ())),
         )
 
-    def fatal_to_blocks(self, level: Goal, scheme: Profile, layouts: Iterable[Layout]) -> Hashable | None:
+    def find_fatal_domain(self, level: Goal, scheme: Profile, layouts: Iterable[Layout]) -> Hashable | None:
         """Returns a domain without which some block of the scheme could not be read, if there is one."""
         for layout in layouts:
             losses = self._count_losses(layout, scheme, level)
@@ -108,15 +108,15 @@ class LossAnalysis:
                     return domain
         return None
 
-    def fatal_to_groups(self, level: Goal) -> Mapping[GroupId, Hashable]:
+    def find_quorum_risks(self, level: Goal) -> Mapping[GroupId, Hashable]:
         """Maps each group whose quorum depends on a single domain to such a domain. Omits groups without a quorum."""
         return {group: domain for domain, groups in self._get_votes(level).stopped.items() for group in groups}
 
-    def named(self, level: Goal, domain: Hashable) -> str:
+    def format_domain(self, level: Goal, domain: Hashable) -> str:
         """Returns a domain's display name."""
         if isinstance(domain, tuple):
             zone, rack = domain
-            return f"rack {rack}" if rack else f"the unnamed rack of {self.named(Goal.ZONE, zone)}"
+            return f"rack {rack}" if rack else f"the unnamed rack of {self.format_domain(Goal.ZONE, zone)}"
         if isinstance(domain, int):
             row = self._rows.get(NodeId(domain)) if level is Goal.NODE else None
             return f"{level} {row.name if row else format(domain, '016x')}"

@@ -30,7 +30,7 @@ class BlockCounts:
     astray: int = 0
     silent: tuple[GroupId, ...] = ()
 
-    def doubts(self) -> list[str]:
+    def list_caveats(self) -> list[str]:
         """Returns the reasons why fault tolerance may be lower than the layouts suggest."""
         reasons = []
         if self.astray:

@@ -8,7 +8,7 @@ from typing import TypeVar
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id
 from dwd.base.policy import Goal
-from dwd.base.units import natural
+from dwd.base.units import natural_sort_key
 from dwd.cluster.survival.core.loss_analysis import Cost, LossAnalysis
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
 from dwd.meta.core.absences import Absence, AbsenceKind, absences
@@ -42,7 +42,7 @@ class Branch:
             yield from child.walk(depth + 1)
 
 
-def tree_of(picture: SurvivalSnapshot) -> Branch:
+def build_domain_tree(picture: SurvivalSnapshot) -> Branch:
     """Builds the region's tree of failure domains. A zone without named racks has its nodes as children."""
     topology = picture.topology
     builder = _TreeBuilder(picture)
@@ -50,7 +50,10 @@ def tree_of(picture: SurvivalSnapshot) -> Branch:
     cluster = topology.cluster.name if topology.cluster else ""
     name = next((row.domain.region for row in topology.nodes if row.domain.region), cluster)
     return _build_parent(
-        "region", name, zones, LossAnalysis(picture, without={row.node for row in topology.nodes}).now()
+        "region",
+        name,
+        zones,
+        LossAnalysis(picture, without={row.node for row in topology.nodes}).compute_current_margin(),
     )
 
 
@@ -58,7 +61,7 @@ def _notes(row: NodeRow, maintenance: Absence | None, failover: Absence | None, 
     return (
         *(() if row.standing is NodeStanding.ACTIVE else (row.standing.name.lower(),)),
         *(("failed over",) if failover else ()),
-        *(("maintenance",) if maintenance and maintenance.holds(now_ms) else ()),
+        *(("maintenance",) if maintenance and maintenance.is_active(now_ms) else ()),
     )
 
 
@@ -76,15 +79,17 @@ class _TreeBuilder:
         racks = _group_by(rows, lambda row: row.domain.rack)
         if any(rack for rack, _ in racks):
             children = [
-                _build_parent("rack", rack, self._build_nodes(held), self._analysis.cost(Goal.RACK, (name, rack)))
+                _build_parent(
+                    "rack", rack, self._build_nodes(held), self._analysis.compute_loss_cost(Goal.RACK, (name, rack))
+                )
                 for rack, held in racks
             ]
         else:
             children = self._build_nodes(rows)
-        return _build_parent("zone", name, children, self._analysis.cost(Goal.ZONE, name))
+        return _build_parent("zone", name, children, self._analysis.compute_loss_cost(Goal.ZONE, name))
 
     def _build_nodes(self, rows: Iterable[NodeRow]) -> list[Branch]:
-        return [self._node(row) for row in sorted(rows, key=lambda row: natural(row.name))]
+        return [self._node(row) for row in sorted(rows, key=lambda row: natural_sort_key(row.name))]
 
     def _node(self, row: NodeRow) -> Branch:
         devices = [self._device(device, row) for device in self._devices.get(row.node, ())]
@@ -97,7 +102,7 @@ class _TreeBuilder:
             notes=_notes(row, self._maintenance.get(row.node), self._failovers.get(row.node), self._snapshot.now_ms),
             used_bytes=sum(device.used_bytes for device in devices),
             total_bytes=sum(device.total_bytes for device in devices),
-            cost=self._analysis.cost(Goal.NODE, row.node),
+            cost=self._analysis.compute_loss_cost(Goal.NODE, row.node),
             children=tuple(devices),
         )
 
@@ -113,7 +118,7 @@ class _TreeBuilder:
             notes=notes,
             used_bytes=space.total - space.free if space else 0,
             total_bytes=space.total if space else 0,
-            cost=self._analysis.cost(Goal.DEVICE, row.device),
+            cost=self._analysis.compute_loss_cost(Goal.DEVICE, row.device),
         )
 
 
@@ -136,4 +141,4 @@ def _group_by(things: Iterable[T], name: Callable[[T], str]) -> list[tuple[str, 
     groups: dict[str, list[T]] = {}
     for thing in things:
         groups.setdefault(name(thing), []).append(thing)
-    return sorted(groups.items(), key=lambda item: natural(item[0]))
+    return sorted(groups.items(), key=lambda item: natural_sort_key(item[0]))

@@ -16,7 +16,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import hex_id
 from dwd.features.alerting.channels.core.channel import Channel, Mail, OpsGenieOptions, Secrets
-from dwd.features.alerting.channels.core.checks import checked, parse_kind, parse_severities
+from dwd.features.alerting.channels.core.checks import parse_kind, parse_severities, validate_channel
 from dwd.features.alerting.channels.core.notification import Action, Delivered, Notification, Outcome, Refused
 from dwd.features.alerting.channels.core.vendors import opsgenie
 from dwd.features.alerting.channels.sender import deliver, post
@@ -41,7 +41,9 @@ class AlertChannelsServicer(alert_channels_pb2_grpc.AlertChannelsServicer):
     async def AddAlertChannel(self, request: pb.AddAlertChannelRequest, context: Context) -> pb.AlertChannel:
         secrets, by = Secrets(url=request.secret_url, key=request.secret), str(peer_of(context))
         rules = alert_service(self._context).config().rules
-        channel = checked(_parse_channel(request, rules, by, self._context.clock.unix_ms()), secrets, eu=request.eu)
+        channel = validate_channel(
+            _parse_channel(request, rules, by, self._context.clock.unix_ms()), secrets, eu=request.eu
+        )
         check_authority(channel.authority)
         await self._store.add(channel, secrets, replace=request.replace)
         await self._record("channel.set", channel.name, f"now sends to {channel.endpoint} ({channel.kind.value})", by)

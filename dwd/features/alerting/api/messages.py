@@ -8,7 +8,7 @@ from dwd.base.work import Work, collect
 from dwd.features.alerting.core.matchers import all_match
 from dwd.features.alerting.core.rule import Rule
 from dwd.features.alerting.engine.core import events, outbox, policies
-from dwd.features.alerting.engine.core.overrides import tuned
+from dwd.features.alerting.engine.core.overrides import apply_override
 from dwd.features.alerting.engine.core.response import ResponseTimes
 from dwd.features.alerting.engine.core.values import Alert, Delivery, Policy, Silence, State
 from dwd.features.alerting.engine.service import AlertSnapshot
@@ -31,7 +31,7 @@ def alert_infos(snapshot: AlertSnapshot, alerts: Iterable[Alert]) -> Work[list[p
 
 def rule_info(snapshot: AlertSnapshot, shipped: Rule) -> pb.AlertRuleInfo:
     tuning = snapshot.stored.tunings.get(shipped.name)
-    rule = tuned(shipped, tuning)
+    rule = apply_override(shipped, tuning)
     return pb.AlertRuleInfo(
         name=rule.name,
         severity=rule.severity.name.lower(),

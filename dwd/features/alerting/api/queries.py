@@ -24,7 +24,7 @@ from dwd.features.context import FeatureContext
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import admin_pb2, alerts_pb2_grpc
 from dwd.pb.admin.v1 import alerts_pb2 as pb
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 PAGE_MAX = 1_000
 HISTORY_DEFAULT = 100
@@ -33,11 +33,11 @@ HISTORY_DEFAULT = 100
 async def list_alerts(service: AlertService, request: pb.ListAlertsRequest) -> pb.ListAlertsReply:
     matchers = checked_matchers(request.matchers, service.config().rules)
     limit, snapshot = _resolve_limit(request.limit, PAGE_MAX), await service.snapshot()
-    matches = await in_turns(collect((all_match(matchers, alert.all_labels()) for alert in snapshot.alerts), PIECE))
+    matches = await run_in_steps(collect((all_match(matchers, alert.all_labels()) for alert in snapshot.alerts), PIECE))
     chosen = [alert for alert, is_match in zip(snapshot.alerts, matches, strict=True) if is_match]
     dead = sum(delivery.dead for delivery in snapshot.stored.deliveries.values())
     return pb.ListAlertsReply(
-        alerts=await in_turns(alert_infos(snapshot, chosen[:limit])),
+        alerts=await run_in_steps(alert_infos(snapshot, chosen[:limit])),
         more=len(chosen) > limit,
         stale=snapshot.stale,
         channels=len(snapshot.config.channels),
@@ -49,7 +49,7 @@ async def list_alerts(service: AlertService, request: pb.ListAlertsRequest) -> p
 async def worst_alerts(service: AlertService, most: int) -> list[pb.AlertInfo]:
     """Returns the alerts that have fired, according to the local replica."""
     snapshot = await service.snapshot(nearby=True)
-    return await in_turns(
+    return await run_in_steps(
         alert_infos(snapshot, [alert for alert in snapshot.alerts if alert.state is not State.PENDING][:most])
     )
 
@@ -63,7 +63,7 @@ async def count_alerts(service: AlertService) -> admin_pb2.AlertCounts:
             return "acknowledged"
         return "muted" if snapshot.muting.reason(alert) else alert.severity.name.lower()
 
-    categories = await in_turns(
+    categories = await run_in_steps(
         collect((classify(alert) for alert in snapshot.alerts if alert.state is not State.PENDING), PIECE)
     )
     dead = sum(delivery.dead for delivery in snapshot.stored.deliveries.values())
@@ -73,7 +73,7 @@ async def count_alerts(service: AlertService) -> admin_pb2.AlertCounts:
 async def get_alert(service: AlertService, name: str) -> pb.GetAlertReply:
     snapshot = await service.snapshot()
     alert, stored = await service.find(snapshot, name), snapshot.stored
-    (info,) = await in_turns(alert_infos(snapshot, (alert,)))
+    (info,) = await run_in_steps(alert_infos(snapshot, (alert,)))
     rule = snapshot.config.rules.get(alert.rule)
     reply = pb.GetAlertReply(alert=info, rule=rule_info(snapshot, rule) if rule else None, stale=snapshot.stale)
     if (incident := snapshot.incident_of(alert)) is not None:
@@ -97,7 +97,7 @@ async def list_history(service: AlertService, request: pb.ListAlertHistoryReques
             totals.add(alert)
             by_rule[alert.rule].add(alert)
     return pb.ListAlertHistoryReply(
-        alerts=await in_turns(alert_infos(snapshot, latest)),
+        alerts=await run_in_steps(alert_infos(snapshot, latest)),
         more=totals.alerts > len(latest),
         all=times_info("", totals),
         rules=[times_info(*pair) for pair in sorted(by_rule.items(), key=lambda pair: (-pair[1].alerts, pair[0]))],
@@ -113,7 +113,7 @@ async def list_rules(context: FeatureContext, name: str, *, forwarded: bool) -> 
             return await call(ask, pb.ListAlertRulesRequest(name=name), seconds=PEER_SECONDS, mutation=False)
     snapshot = await service.snapshot()
     rules = [rule_named(snapshot.config.rules, name)] if name else snapshot.config.rules.values()
-    infos = await in_turns(collect((rule_info(snapshot, rule) for rule in rules), 10))
+    infos = await run_in_steps(collect((rule_info(snapshot, rule) for rule in rules), 10))
     for info in infos:
         if not info.disabled and info.name not in OWN_RULES:
             info.unjudged = service.evaluation.unjudged.get(
@@ -129,7 +129,7 @@ async def list_deliveries(service: AlertService, channel: str) -> pb.ListDeliver
         raise NotFound(
             "alert.no_such_channel", f"channel {channel[:64]!r} not found", hint="see `dwctl alert channels list`"
         )
-    infos = await in_turns(collect((delivery_info(snapshot, delivery) for delivery in chosen[:PAGE_MAX]), PIECE))
+    infos = await run_in_steps(collect((delivery_info(snapshot, delivery) for delivery in chosen[:PAGE_MAX]), PIECE))
     return pb.ListDeliveriesReply(deliveries=infos, more=len(chosen) > PAGE_MAX, stale=snapshot.stale)
 
 

@@ -7,13 +7,13 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.rpc.leaders import from_node
+from dwd.api.admin.rpc.leaders import is_forwarded_call
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import collect
 from dwd.features.alerting.api import queries
 from dwd.features.alerting.api.messages import alert_infos, escalation_info, rule_info, silence_info
 from dwd.features.alerting.core.rule import Severity
-from dwd.features.alerting.core.typed_matchers import checked_matchers, spelled_label
+from dwd.features.alerting.core.typed_matchers import checked_matchers, normalize_label
 from dwd.features.alerting.engine.core import outbox, overrides, policies, silences, states
 from dwd.features.alerting.engine.core.engine_state import Draft
 from dwd.features.alerting.engine.core.values import Alert, Policy, RuleOverride, Silence, Step
@@ -23,7 +23,7 @@ from dwd.features.context import FeatureContext
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import alerts_pb2 as pb
 from dwd.pb.admin.v1 import alerts_pb2_grpc
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
@@ -59,7 +59,7 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
         snapshot = await self._service.snapshot()
         all_silences = (*snapshot.stored.silences.values(), *snapshot.config.maintenance)
         infos = (silence_info(snapshot, silence) for silence in all_silences if silence.ends_unix_ms > snapshot.unix_ms)
-        return pb.ListSilencesReply(silences=await in_turns(collect(infos, 1)))
+        return pb.ListSilencesReply(silences=await run_in_steps(collect(infos, 1)))
 
     async def AddSilence(self, request: pb.AddSilenceRequest, context: Context) -> pb.SilenceInfo:
         def add(draft: Draft) -> Silence:
@@ -84,7 +84,7 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
         return silence_info(self._get_last_snapshot(), ended)
 
     async def ListAlertRules(self, request: pb.ListAlertRulesRequest, context: Context) -> pb.ListAlertRulesReply:
-        return await queries.list_rules(self._context, request.name, forwarded=from_node(context))
+        return await queries.list_rules(self._context, request.name, forwarded=is_forwarded_call(context))
 
     async def TuneAlertRule(self, request: pb.TuneAlertRuleRequest, context: Context) -> pb.AlertRuleInfo:
         rule = overrides.rule_named(self._service.config().rules, request.name)
@@ -102,7 +102,7 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
 
     async def ListEscalations(self, request: pb.ListEscalationsRequest, context: Context) -> pb.ListEscalationsReply:
         known = (await self._service.snapshot()).stored.policies
-        return pb.ListEscalationsReply(escalations=map(escalation_info, policies.in_order(known)))
+        return pb.ListEscalationsReply(escalations=map(escalation_info, policies.sort_policies(known)))
 
     async def SetEscalation(self, request: pb.EscalationInfo, context: Context) -> pb.EscalationInfo:
         policy = Policy(
@@ -112,7 +112,7 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
                 Step(after_seconds=step.after_seconds, channels=tuple(step.channels)) for step in request.steps
             ),
             remind_seconds=request.remind_seconds,
-            group_by=tuple(spelled_label(label, self._service.config().rules) for label in request.group_by),
+            group_by=tuple(normalize_label(label, self._service.config().rules) for label in request.group_by),
         )
 
         def store_policy(draft: Draft) -> None:  # the state was read just now, so this copy has a channel that is new
@@ -150,7 +150,7 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
         return self._service.snapshot_of(self._service.store.last)
 
     async def _changed(self, alerts: Iterable[Alert]) -> pb.ChangeAlertsReply:
-        return pb.ChangeAlertsReply(alerts=await in_turns(alert_infos(self._get_last_snapshot(), alerts)))
+        return pb.ChangeAlertsReply(alerts=await run_in_steps(alert_infos(self._get_last_snapshot(), alerts)))
 
 
 def _caller(context: Context) -> str:

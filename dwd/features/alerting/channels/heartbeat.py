@@ -37,10 +37,10 @@ class HeartbeatWorker:
         return Progress.IDLE
 
     async def _ping(self, name: str) -> Outcome:
-        channel, secrets = self._store.open_known(name)
+        channel, secrets = self._store.decrypt_cached(name)
         return await post(channel, secrets, opsgenie.heartbeat(channel, secrets), clock=self._clock)
 
 
 def workers(context: FeatureContext) -> tuple[HeartbeatWorker]:
     store = ChannelStore(meta=context.meta, clock=context.clock, ring=context.keyring())
-    return (HeartbeatWorker(store, context.clock, alert_service(context).evaluation.is_watching),)
+    return (HeartbeatWorker(store, context.clock, alert_service(context).evaluation.is_evaluating),)

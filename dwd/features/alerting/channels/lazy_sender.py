@@ -21,7 +21,7 @@ class ChannelSender:
 
     async def send(self, channel: str, notification: Notification) -> Outcome:
         try:
-            settings, secrets = self._store.open_known(channel)
+            settings, secrets = self._store.decrypt_cached(channel)
             deliver = await lazy.load("dwd.features.alerting.channels.sender:deliver")
         except NotFound as error:
             return Refused(reason=error.message, hint=error.hint)

@@ -15,10 +15,10 @@ import aiosmtplib
 
 from dwd.features.alerting.channels.core.channel import Channel, Secrets
 from dwd.features.alerting.channels.core.checks import DOMAIN
-from dwd.features.alerting.channels.core.exchange import NEW_SECRET, quoted
+from dwd.features.alerting.channels.core.exchange import NEW_SECRET, redact_reply
 from dwd.features.alerting.channels.core.notification import Delivered, Notification, Outcome, Refused, Retry
 from dwd.features.alerting.channels.core.vendors.email_message import build_email
-from dwd.net.http.egress import EgressPolicy, connected, failure_of
+from dwd.net.http.egress import EgressPolicy, connect_permitted, describe_http_failure
 from dwd.net.http.tls import client_context
 
 QUIT_SECONDS = 1.0
@@ -27,7 +27,7 @@ QUIT_SECONDS = 1.0
 async def send_mail(
     channel: Channel, secrets: Secrets, notification: Notification, *, reach: EgressPolicy, seconds: float
 ) -> Outcome:
-    """Makes one delivery attempt. Raises whatever `dwd.net.http.egress.connected` raises."""
+    """Makes one delivery attempt. Raises whatever `dwd.net.http.egress.connect_permitted` raises."""
     server, mail = urlsplit(channel.endpoint), channel.mail
     outcome: Outcome | None = None
     try:
@@ -45,7 +45,7 @@ async def send_mail(
                 timeout=None,
             )
             with closing(client):  # its transport owns the socket, and closes it
-                connection = await connected(server.hostname or "", server.port or 0, reach)
+                connection = await connect_permitted(server.hostname or "", server.port or 0, reach)
                 await client.connect(sock=connection, local_hostname=server.path[1:] or _choose_ehlo_name(connection))
                 refusals, _ = await client.sendmail(mail.sender, mail.recipients, message)
                 outcome = _classify_refusals(
@@ -71,7 +71,7 @@ def _classify_refusals(refusals: list[tuple[str, int, str]], secrets: Secrets) -
     if not refusals:
         return Delivered()
     recipient, code, reply_text = min(refusals, key=lambda refusal: refusal[1])
-    reason = f"the server returned {code} for {recipient}: {quoted(reply_text, secrets)}"
+    reason = f"the server returned {code} for {recipient}: {redact_reply(reply_text, secrets)}"
     return Retry(reason=reason) if code < 500 else Refused(reason=reason, hint="correct the channel's recipients")
 
 
@@ -85,9 +85,13 @@ def _classify_error(error: Exception, secrets: Secrets, seconds: float) -> Outco
             return Retry(reason="the server's response is malformed")
         if isinstance(error, aiosmtplib.SMTPAuthenticationError) and error.code >= 500:
             return Refused(reason=f"the server rejected the user and password with {error.code}", hint=NEW_SECRET)
-        reason = f"the server returned {error.code}: {quoted(error.message, secrets)}"
+        reason = f"the server returned {error.code}: {redact_reply(error.message, secrets)}"
         return Retry(reason=reason) if error.code < 500 else Refused(reason=reason, hint="check the mail server's log")
     if isinstance(error, OSError | ValueError):
-        return Retry(reason=failure_of(error.__cause__ if isinstance(error.__cause__, OSError) else error, seconds))
+        return Retry(
+            reason=describe_http_failure(error.__cause__ if isinstance(error.__cause__, OSError) else error, seconds)
+        )
     hint = "smtp:// requires STARTTLS, smtps:// is for port 465, and a user requires AUTH"
-    return Refused(reason=f"the server does not support a required feature: {quoted(str(error), secrets)}", hint=hint)
+    return Refused(
+        reason=f"the server does not support a required feature: {redact_reply(str(error), secrets)}", hint=hint
+    )

@@ -75,7 +75,7 @@ async def post(
             request.url,
             request.body,
             headers={**_HEADERS, **request.headers},
-            reach=reach_of(channel),
+            reach=egress_policy_of(channel),
             authority=channel.authority,
             seconds=seconds,
         ) as reply:
@@ -90,7 +90,7 @@ async def post(
     return outcome_of(request, answer, secrets, clock.unix_ms())
 
 
-def reach_of(channel: Channel) -> EgressPolicy:
+def egress_policy_of(channel: Channel) -> EgressPolicy:
     """Returns the channel's egress policy. Traffic without TLS may reach only the channel's listed networks."""
     encrypted = channel.endpoint.startswith(("https://", "smtp://", "smtps://"))
     return EgressPolicy(networks=tuple(map(ip_network, channel.networks)), public=encrypted)
@@ -106,7 +106,7 @@ async def _deliver_mail(channel: Channel, secrets: Secrets, notification: Notifi
         send_mail: Callable[..., Awaitable[Outcome]] = await lazy.load(
             "dwd.features.alerting.channels.mailer:send_mail"
         )
-        return await send_mail(channel, secrets, notification, reach=reach_of(channel), seconds=seconds)
+        return await send_mail(channel, secrets, notification, reach=egress_policy_of(channel), seconds=seconds)
     except DwError as error:
         return _classify_error(error)
 

@@ -34,12 +34,12 @@ class ChannelStore:
         """Returns the channels sorted by name."""
         return tuple(record.value for record in self._read_local().values())
 
-    def open_known(self, name: str) -> tuple[Channel, Secrets]:
+    def decrypt_cached(self, name: str) -> tuple[Channel, Secrets]:
         """Returns a channel with the secrets of the same revision. Raises NotFound, Corrupt, VersionRefused."""
         return self._opened(name, self._read_local().get(name))
 
     async def open(self, name: str) -> tuple[Channel, Secrets]:
-        """Returns the newest revision of a channel and its secrets. Raises the same errors as `open_known`."""
+        """Returns the newest revision of a channel and its secrets. Raises the same errors as `decrypt_cached`."""
         return self._opened(name, await self._records.find(name))
 
     async def all(self) -> tuple[Channel, ...]:
@@ -80,7 +80,7 @@ class ChannelStore:
     def _read_local(self) -> dict[str, Kept[Channel]]:
         """Returns the local replica's channels. They are cached, because other records change far more often."""
         if (rows := self._view.records(f"{KIND}/")) != self._rows:
-            self._rows, self._known = rows, {record.name: record for record in self._records.known(self._view)}
+            self._rows, self._known = rows, {record.name: record for record in self._records.read_local(self._view)}
         return self._known
 
     def _opened(self, name: str, kept: Kept[Channel] | None) -> tuple[Channel, Secrets]:

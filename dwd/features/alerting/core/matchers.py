@@ -22,7 +22,7 @@ class Matcher:
     operator: str
     value: str
 
-    def holds(self, labels: Mapping[str, str]) -> bool:
+    def matches(self, labels: Mapping[str, str]) -> bool:
         actual = labels.get(self.label, "")
         matches = _matches_wildcard(actual, self.value) if self.operator.endswith("~") else actual == self.value
         return matches != self.operator.startswith("!")
@@ -40,7 +40,7 @@ def parse_matchers(texts: Iterable[str]) -> tuple[Matcher, ...]:
 
 
 def all_match(matchers: Iterable[Matcher], labels: Mapping[str, str]) -> bool:
-    return all(matcher.holds(labels) for matcher in matchers)
+    return all(matcher.matches(labels) for matcher in matchers)
 
 
 def _matches_wildcard(text: str, pattern: str) -> bool:

@@ -7,7 +7,7 @@ from dataclasses import replace
 from enum import IntEnum
 from string import Formatter
 
-from dwd.base.escaping import shell_word
+from dwd.base.escaping import quote_for_shell
 from dwd.base.frozen import frozen
 from dwd.features.alerting.core.conditions.condition import Condition
 from dwd.runtime.observability.query import Labels
@@ -69,14 +69,14 @@ class Rule:
 
     def summary_of(self, labels: Labels) -> str:
         values = dict(labels)
-        return filled(self.summary, lambda name: values.get(name, name.upper()))
+        return fill_template(self.summary, lambda name: values.get(name, name.upper()))
 
     def command_of(self, labels: Labels) -> str:
         """Returns the command with shell-quoted labels filled in. A missing label appears as its name in capitals."""
         values = dict(labels)
-        return filled(self.command, lambda name: shell_word(values.get(name, name.upper())))
+        return fill_template(self.command, lambda name: quote_for_shell(values.get(name, name.upper())))
 
 
-def filled(template: str, value_of: Callable[[str], str]) -> str:
+def fill_template(template: str, value_of: Callable[[str], str]) -> str:
     """Replaces each name in braces."""
     return "".join(text + (value_of(name) if name else "") for text, name, _, _ in Formatter().parse(template))

@@ -19,7 +19,7 @@ class RuleResult:
         return self.findings.instances
 
     @property
-    def unjudged(self) -> str:
+    def missing_data_reason(self) -> str:
         """Why some instances could not be evaluated, or an empty string if all were."""
         return "; ".join(dict.fromkeys(doubt.reason for doubt in self.findings.doubts))
 

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from difflib import get_close_matches
 
-from dwd.base.choices import spelled_as
+from dwd.base.choices import match_spelling
 from dwd.base.errors import InvalidArgument
 from dwd.features.alerting.core.matchers import Matcher, all_match, parse_matchers
 from dwd.features.alerting.core.rule import Rule, Severity
@@ -25,7 +25,7 @@ def checked_matchers(texts: Iterable[str], rules: Mapping[str, Rule]) -> tuple[M
         if matcher.operator == "=" and not all_match(same_label, {matcher.label: matcher.value}):
             hint = "an alert must match all matchers, so specify one value at a time"
             raise _make_error(f"no alert can match {' and '.join(map(str, same_label))}", hint)
-    needed = {matcher.label for matcher in matchers if not matcher.holds({})}
+    needed = {matcher.label for matcher in matchers if not matcher.matches({})}
     rule_matchers = [matcher for matcher in matchers if matcher.label == "rule"]
     if needed and not any(
         needed <= _list_labels(rule) for name, rule in rules.items() if all_match(rule_matchers, {"rule": name})
@@ -35,13 +35,13 @@ def checked_matchers(texts: Iterable[str], rules: Mapping[str, Rule]) -> tuple[M
     return matchers
 
 
-def spelled_label(text: str, rules: Mapping[str, Rule]) -> str:
+def normalize_label(text: str, rules: Mapping[str, Rule]) -> str:
     """Returns the name of a label as alerts spell it, or else the text."""
-    return "rule" if text == "alertname" else spelled_as(text, _list_all_labels(rules))  # Alertmanager calls it so
+    return "rule" if text == "alertname" else match_spelling(text, _list_all_labels(rules))  # Alertmanager calls it so
 
 
 def _normalize(matcher: Matcher, rules: Mapping[str, Rule]) -> Matcher:
-    label = spelled_label(matcher.label, rules)
+    label = normalize_label(matcher.label, rules)
     value = quoted[2] if (quoted := _QUOTED.fullmatch(matcher.value)) else matcher.value
     matcher = replace(matcher, label=label, value=value.lower() if label in {*_NAMES, "severity"} else value)
     if label == "rule":
@@ -50,7 +50,7 @@ def _normalize(matcher: Matcher, rules: Mapping[str, Rule]) -> Matcher:
         return _require_known_value(
             matcher, [level.name.lower() for level in Severity], "use one of: info, warning, critical"
         )
-    if matcher.holds({}):  # every alert without that label fits
+    if matcher.matches({}):  # every alert without that label fits
         return matcher
     if label not in (known := _list_all_labels(rules)):
         raise _make_error(f"unknown alert label {label!r}", f"use one of: {', '.join(sorted(known))}")
@@ -62,11 +62,11 @@ def _normalize(matcher: Matcher, rules: Mapping[str, Rule]) -> Matcher:
 
 
 def _require_known_value(matcher: Matcher, values: Collection[str], hint: str) -> Matcher:
-    matcher = replace(matcher, value=spelled_as(matcher.value, values))
+    matcher = replace(matcher, value=match_spelling(matcher.value, values))
     close = get_close_matches(matcher.value, values, n=1)
     # A mistyped exception would fit every alert, also the one that it should spare.
     is_mistyped = matcher.operator == "!=" and matcher.value not in values and close
-    if not is_mistyped and any(matcher.holds({matcher.label: value}) for value in values):
+    if not is_mistyped and any(matcher.matches({matcher.label: value}) for value in values):
         return matcher
     raise _make_error(f"no {matcher.label} matches {matcher.value!r}", f"did you mean {close[0]}?" if close else hint)
 

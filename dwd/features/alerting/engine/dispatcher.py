@@ -66,7 +66,7 @@ class NotificationDispatcher:
             raise error
         stored = await self._store.read(nearby=True)
         for channel, (_, wait_ms) in outbox.next_of_each_channel(stored, tenure.steady_ms()).items():
-            if channel in self._busy or not tenure.holds(stored.head):
+            if channel in self._busy or not tenure.is_current(stored.head):
                 continue
             if wait_ms:
                 self.idle_seconds = min(self.idle_seconds, wait_ms / 1000)
@@ -88,7 +88,7 @@ class NotificationDispatcher:
         """Sends a channel's next delivery. It reads from the quorum first, so that a deposed leader sends nothing."""
         stored = await self._store.read()
         delivery, wait_ms = outbox.next_of_each_channel(stored, tenure.steady_ms()).get(channel, (None, 0))
-        if delivery is None or wait_ms or not tenure.holds(stored.head):
+        if delivery is None or wait_ms or not tenure.is_current(stored.head):
             return
         if (message := await self._store.message(delivery.message)) is None:
             return

@@ -20,7 +20,7 @@ from dwd.features.alerting.engine.core.engine_state import Draft, Tenure
 from dwd.features.alerting.engine.core.incidents import AlertContext
 from dwd.features.alerting.engine.core.outage import QUORUM_RULE
 from dwd.features.alerting.engine.core.outbox import FAILED_RULE
-from dwd.features.alerting.engine.core.overrides import in_force
+from dwd.features.alerting.engine.core.overrides import effective_rules
 from dwd.features.alerting.engine.store import EngineStore
 from dwd.features.alerting.evaluator import EvaluatorPort
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
@@ -70,7 +70,7 @@ class Evaluation:
     def tenure(self) -> Tenure | None:
         return self._tenure if self._leads() else None
 
-    def is_watching(self) -> bool:
+    def is_evaluating(self) -> bool:
         """Returns whether this node has recently evaluated the rules and stored the results."""
         return self.tenure() is not None and self._clock.monotonic() - self._last_round_at <= WATCHING_SECONDS
 
@@ -99,7 +99,7 @@ class Evaluation:
         results = results or await self._evaluate_rules()
 
         def apply_results(draft: Draft) -> Work[bool | None]:
-            if not tenure.holds(draft.head):
+            if not tenure.is_current(draft.head):
                 return None
             if self._failing_since is not None:  # only a write shows that control works again, so force one
                 draft.head = replace(draft.head, steady_ms=draft.steady_ms)
@@ -135,7 +135,7 @@ class Evaluation:
 
     async def _evaluate_rules(self) -> list[RuleResult]:
         self._evaluated_at = self._clock.monotonic()
-        rules = in_force(self._config().rules, self._store.last.tunings)
+        rules = effective_rules(self._config().rules, self._store.last.tunings)
         results = await self._evaluator.evaluate([rule for name, rule in rules.items() if name not in OWN_RULES])
-        self.unjudged |= {result.rule.name: result.unjudged for result in results}
+        self.unjudged |= {result.rule.name: result.missing_data_reason for result in results}
         return results

@@ -38,7 +38,7 @@ Readings = list[tuple[float, Mapping[str, str]]]
 
 
 @contextmanager
-def exported(stored: Callable[[], EngineState | None], channels: ChannelPort) -> Iterator[None]:
+def export_gauges(stored: Callable[[], EngineState | None], channels: ChannelPort) -> Iterator[None]:
     """Exports the gauges during the block. `stored` returns None on a node that does not evaluate rules."""
 
     def alerts() -> Readings:

@@ -25,7 +25,7 @@ from dwd.features.alerting.engine.core import outage, outbox, policies
 from dwd.features.alerting.engine.core.engine_state import EngineState
 from dwd.features.alerting.engine.core.incidents import AlertContext
 from dwd.features.alerting.engine.core.outage import QUORUM_RULE, Outage
-from dwd.features.alerting.engine.core.overrides import in_force
+from dwd.features.alerting.engine.core.overrides import effective_rules
 from dwd.features.alerting.engine.core.silences import Muter
 from dwd.features.alerting.engine.dispatcher import send
 from dwd.features.alerting.engine.store import EngineStore
@@ -139,7 +139,7 @@ class QuorumLossNotifier:
         except DwError:  # it has no copy of control, and so no channels
             return
         now, unix_ms = self._clock.monotonic(), self._clock.unix_ms()
-        rule = in_force(config.rules, stored.tunings).get(QUORUM_RULE)
+        rule = effective_rules(config.rules, stored.tunings).get(QUORUM_RULE)
         # Until the state was written, control may be too old for the outbox, and the incident would not end.
         if rule is None or not stored.head.steady_ms:
             return
@@ -147,7 +147,7 @@ class QuorumLossNotifier:
         if waited < 0:
             return
         since = unix_ms - int((now - self._led_at) * 1000)
-        current = self.outage or outage.begun(
+        current = self.outage or outage.begin_outage(
             rule, self._quorum.node, write_error, since_unix_ms=since, unix_ms=unix_ms
         )
         self._sending.speaker |= bool(write_error)
@@ -169,7 +169,7 @@ class QuorumLossNotifier:
         alert, sending, now = current.alert, self._sending, self._clock.monotonic()
         if Muter((), stored.silences.values(), config.rules, self._clock.unix_ms()).reason(alert):
             return ()
-        policy = policies.policy_for(alert, policies.in_order(stored.policies))
+        policy = policies.policy_for(alert, policies.sort_policies(stored.policies))
         routed = policies.route(policy, alert, config.channels, waited_ms)
         repeat_seconds = policies.repeat_seconds(policy)
         for channel in config.channels:

@@ -12,7 +12,7 @@ from dwd.features.alerting.core.rule import Severity
 from dwd.features.alerting.engine.core import outbox, policies
 from dwd.features.alerting.engine.core.engine_state import EngineState
 from dwd.features.alerting.engine.core.incidents import AlertContext
-from dwd.features.alerting.engine.core.overrides import in_force
+from dwd.features.alerting.engine.core.overrides import effective_rules
 from dwd.features.alerting.engine.core.silences import Muter
 from dwd.features.alerting.engine.core.values import Alert, Incident, State, number_of
 from dwd.features.alerting.engine.evaluation import Evaluation
@@ -37,10 +37,10 @@ class AlertSnapshot:
     def incident_of(self, alert: Alert) -> Incident | None:
         return next((incident for incident in self.stored.incidents.values() if alert.number in incident.alerts), None)
 
-    def unheard_rules(self) -> tuple[str, ...]:
+    def unrouted_rules(self) -> tuple[str, ...]:
         """Returns the critical rules whose alerts reach no channel, ignoring routes that require a label's value."""
-        ordered = policies.in_order(self.stored.policies)
-        rules = in_force(self.config.rules, self.stored.tunings).values()
+        ordered = policies.sort_policies(self.stored.policies)
+        rules = effective_rules(self.config.rules, self.stored.tunings).values()
         samples = (Alert(rule=rule.name, labels=(), severity=rule.severity, since_unix_ms=0) for rule in rules)
         return tuple(
             alert.rule
@@ -104,4 +104,4 @@ class AlertService:
         Repeating a key within 40 days does nothing, and returns 0. Raises InvalidArgument if the report is too large.
         """
         channels = [channel.name for channel in self.config().channels if channel.reports]
-        return await self.store.change(lambda draft: outbox.post(draft, key, report, channels))
+        return await self.store.change(lambda draft: outbox.enqueue_report(draft, key, report, channels))

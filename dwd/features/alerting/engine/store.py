@@ -38,8 +38,15 @@ from dwd.features.alerting.engine.core.values import (
 )
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow, SetRecord, SetRecords
 from dwd.meta.core.query import Query
-from dwd.meta.records import ReadRecords, RecordBackend, RecordCopy, each_row, numbered, until_uncontended
-from dwd.runtime.turns import in_turns
+from dwd.meta.records import (
+    ReadRecords,
+    RecordBackend,
+    RecordCopy,
+    iter_record_rows,
+    retry_on_conflict,
+    zero_padded_name,
+)
+from dwd.runtime.turns import run_in_steps
 
 A = TypeVar("A")
 
@@ -123,15 +130,15 @@ class EngineStore:
             read, nearby = self._make_reader(nearby=nearby), False
             revision, before = await self._load(read)
             draft = Draft(before, self._unix_ms(), tenure)
-            result = await in_turns(edit(draft))
-            records = await in_turns(collect(_diff_records(before, draft), PIECE))
+            result = await run_in_steps(edit(draft))
+            records = await run_in_steps(collect(_diff_records(before, draft), PIECE))
             if records or draft.events or draft.head != before.head:
                 await self._write(revision, draft, records)
             return result
 
         try:
             async with self._changing:
-                return await until_uncontended(HEAD, attempt)
+                return await retry_on_conflict(HEAD, attempt)
         except Busy as error:
             if error.code != "meta.record_contended":
                 raise
@@ -139,12 +146,12 @@ class EngineStore:
 
     async def message(self, number: int) -> Notification | None:
         """Returns a stored message, or None once it has no deliveries left."""
-        row = await _find(self._make_reader(nearby=False), MESSAGES + numbered(number))
+        row = await _find(self._make_reader(nearby=False), MESSAGES + zero_padded_name(number))
         return None if row is None else from_json(Notification, row.body)
 
     async def history(self, *, nearby: bool = False) -> AsyncIterator[Alert]:
         """Yields the resolved alerts in the order in which they were resolved."""
-        async for row in each_row(self._make_reader(nearby=nearby), ListRecords(prefix=HISTORY, limit=PIECE)):
+        async for row in iter_record_rows(self._make_reader(nearby=nearby), ListRecords(prefix=HISTORY, limit=PIECE)):
             yield from_json(Alert, row.body)
 
     async def _write(self, revision: int, draft: Draft, records: list[SetRecord]) -> None:
@@ -162,7 +169,7 @@ class EngineStore:
             return self._revision, self._stored
         tables: dict[str, dict[Any, Any]] = {name: {} for name in _TABLES}
         decoded: dict[str, tuple[int, object]] = {}
-        async for row in each_row(read, ListRecords(prefix=OPEN, limit=PIECE)):
+        async for row in iter_record_rows(read, ListRecords(prefix=OPEN, limit=PIECE)):
             name = row.path.removeprefix(OPEN).partition("/")[0]
             if table := _TABLES.get(name):
                 revision, value = self._decoded.get(row.path, (ABSENT, None))
@@ -201,18 +208,18 @@ def _diff_records(before: EngineState, draft: Draft) -> Iterator[SetRecord]:
         yield from (SetRecord(path=_path(name, key), body=b"") for key in old if key not in new)
     needed = {delivery.message for delivery in draft.deliveries.values()}
     for number in sorted(needed & draft.messages.keys()):
-        yield SetRecord(path=MESSAGES + numbered(number), body=to_json(draft.messages[number]))
+        yield SetRecord(path=MESSAGES + zero_padded_name(number), body=to_json(draft.messages[number]))
     for number in sorted({delivery.message for delivery in before.deliveries.values()} - needed):
-        yield SetRecord(path=MESSAGES + numbered(number), body=b"")
+        yield SetRecord(path=MESSAGES + zero_padded_name(number), body=b"")
     for number, alert in draft.history.items():
-        yield SetRecord(path=HISTORY + numbered(number), body=to_json(alert))
+        yield SetRecord(path=HISTORY + zero_padded_name(number), body=to_json(alert))
         if number > HISTORY_MAX:
-            yield SetRecord(path=HISTORY + numbered(number - HISTORY_MAX), body=b"")
+            yield SetRecord(path=HISTORY + zero_padded_name(number - HISTORY_MAX), body=b"")
 
 
 def _path(table: str, key: object) -> str:
     """Returns a record's path. Numbers keep their order. Other keys are hashed, because they may be any text."""
-    name = numbered(key) if isinstance(key, int) else hashlib.sha256(json.dumps(key).encode()).hexdigest()[:32]
+    name = zero_padded_name(key) if isinstance(key, int) else hashlib.sha256(json.dumps(key).encode()).hexdigest()[:32]
     return f"{OPEN}{table}/{name}"
 
 

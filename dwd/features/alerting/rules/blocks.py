@@ -6,7 +6,7 @@ from dwd.features.alerting.core.conditions.composite import Incomplete
 from dwd.features.alerting.core.conditions.limits import Rate, Threshold
 from dwd.features.alerting.core.conditions.signal import Signal
 from dwd.features.alerting.core.rule import Inhibition, Rule, Severity
-from dwd.features.alerting.rules.signals import HOUR, MINUTE, gain, level
+from dwd.features.alerting.rules.signals import HOUR, MINUTE, increase, level
 from dwd.runtime.observability.query import NODE, Combine
 
 _UNCOUNTED = Threshold(level("dwd.blocks.uncounted"))
@@ -106,7 +106,7 @@ RULES = (
     ),
     Rule(
         name="FragmentsCorrupt",
-        condition=Rate(gain("dwd.blocks.bad_on_device", NODE, seconds=HOUR), 1, "Corrupt fragments found: {value}"),
+        condition=Rate(increase("dwd.blocks.bad_on_device", NODE, seconds=HOUR), 1, "Corrupt fragments found: {value}"),
         severity=Severity.WARNING,
         for_seconds=0,
         clear_seconds=10 * MINUTE,
@@ -124,7 +124,7 @@ RULES = (
     Rule(
         name="WritesWeakened",
         condition=Rate(
-            gain("dwd.blocks.writes.fallback", "wanted", seconds=10 * MINUTE),
+            increase("dwd.blocks.writes.fallback", "wanted", seconds=10 * MINUTE),
             1,
             "Blocks written with a substitute profile: {value}",
         ),

@@ -2,7 +2,7 @@
 
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Threshold
 from dwd.features.alerting.core.rule import Inhibition, Rule, Severity
-from dwd.features.alerting.rules.signals import HOUR, LEADERLESS, MINUTE, flag, gain, level
+from dwd.features.alerting.rules.signals import HOUR, LEADERLESS, MINUTE, flag, increase, level
 from dwd.runtime.observability.query import NODE, Combine
 
 RULES = (
@@ -68,7 +68,7 @@ RULES = (
     Rule(
         name="LeaderFlapping",
         condition=Rate(
-            gain("dwd.raft.leader_changes", "group", seconds=10 * MINUTE, combine=Combine.MAX),
+            increase("dwd.raft.leader_changes", "group", seconds=10 * MINUTE, combine=Combine.MAX),
             20,
             "The leader or term changed {value} times",
         ),
@@ -134,7 +134,9 @@ RULES = (
     ),
     Rule(
         name="MetadataRot",
-        condition=Rate(gain("dwd.meta.rot", NODE, "group", seconds=HOUR), 1, "Scans that found corrupt rows: {value}"),
+        condition=Rate(
+            increase("dwd.meta.rot", NODE, "group", seconds=HOUR), 1, "Scans that found corrupt rows: {value}"
+        ),
         severity=Severity.WARNING,
         for_seconds=0,
         clear_seconds=10 * MINUTE,

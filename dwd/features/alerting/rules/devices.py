@@ -6,7 +6,7 @@ from dwd.features.alerting.core.conditions.forecast import Forecast
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Ratio, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Inhibition, Rule, Severity
-from dwd.features.alerting.rules.signals import DAY, HOUR, MINUTE, flag, gain, level
+from dwd.features.alerting.rules.signals import DAY, HOUR, MINUTE, flag, increase, level
 from dwd.runtime.observability.query import NODE, Span
 
 _AVAILABLE = level("dwd.devices.available", NODE, "device", unit=Unit.BYTES)
@@ -73,7 +73,9 @@ RULES = (
     ),
     Rule(
         name="DeviceErrors",
-        condition=Rate(gain("dwd.blocks.device_errors", NODE, "device", seconds=15 * MINUTE), 1, "I/O errors: {value}"),
+        condition=Rate(
+            increase("dwd.blocks.device_errors", NODE, "device", seconds=15 * MINUTE), 1, "I/O errors: {value}"
+        ),
         severity=Severity.WARNING,
         for_seconds=MINUTE,
         clear_seconds=HOUR,

@@ -4,7 +4,7 @@ from dwd.features.alerting.core.conditions.composite import Absence, Both
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Ratio, Threshold
 from dwd.features.alerting.core.conditions.signal import MEMBER, Signal, Unit
 from dwd.features.alerting.core.rule import Inhibition, Rule, Severity
-from dwd.features.alerting.rules.signals import HOUR, LEADERLESS, MEMBER_DOWN, MINUTE, STARTS, flag, gain, level
+from dwd.features.alerting.rules.signals import HOUR, LEADERLESS, MEMBER_DOWN, MINUTE, STARTS, flag, increase, level
 from dwd.runtime.observability.query import NODE, Combine, Query, Read
 
 _UP = Threshold(MEMBER_DOWN, Is.BELOW, 1)
@@ -266,7 +266,7 @@ RULES = (
     Rule(
         name="GatewayWorkersDying",
         condition=Rate(
-            gain("dwd.gateway.workers.replaced", NODE, seconds=15 * MINUTE), 3, "{value} workers were replaced"
+            increase("dwd.gateway.workers.replaced", NODE, seconds=15 * MINUTE), 3, "{value} workers were replaced"
         ),
         severity=Severity.WARNING,
         for_seconds=MINUTE,
@@ -285,7 +285,7 @@ RULES = (
     Rule(
         name="DeviceProcessesDying",
         condition=Rate(
-            gain("dwd.devices.processes.replaced", NODE, seconds=15 * MINUTE), 3, "{value} processes were replaced"
+            increase("dwd.devices.processes.replaced", NODE, seconds=15 * MINUTE), 3, "{value} processes were replaced"
         ),
         severity=Severity.WARNING,
         for_seconds=MINUTE,
@@ -301,7 +301,7 @@ RULES = (
     Rule(
         name="ShardProcessesDying",
         condition=Rate(
-            gain("dwd.shards.processes.replaced", NODE, seconds=15 * MINUTE), 3, "{value} processes were replaced"
+            increase("dwd.shards.processes.replaced", NODE, seconds=15 * MINUTE), 3, "{value} processes were replaced"
         ),
         severity=Severity.WARNING,
         for_seconds=MINUTE,

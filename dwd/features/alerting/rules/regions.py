@@ -3,7 +3,7 @@
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Inhibition, Rule, Severity
-from dwd.features.alerting.rules.signals import HOUR, MINUTE, flag, gain, level
+from dwd.features.alerting.rules.signals import HOUR, MINUTE, flag, increase, level
 from dwd.runtime.observability.query import Combine
 
 RULES = (
@@ -46,7 +46,7 @@ RULES = (
     Rule(
         name="RpoGuardRefusing",
         condition=Rate(
-            gain("dwd.geo.rpo.guarded", seconds=5 * MINUTE, outcome="refused"), 1, "Rejected writes: {value}"
+            increase("dwd.geo.rpo.guarded", seconds=5 * MINUTE, outcome="refused"), 1, "Rejected writes: {value}"
         ),
         severity=Severity.CRITICAL,
         for_seconds=MINUTE,
@@ -108,7 +108,7 @@ RULES = (
     ),
     Rule(
         name="WebhooksFailing",
-        condition=Rate(gain("dwd.notifying.failed", seconds=15 * MINUTE), 3, "{value} deliveries failed"),
+        condition=Rate(increase("dwd.notifying.failed", seconds=15 * MINUTE), 3, "{value} deliveries failed"),
         severity=Severity.WARNING,
         for_seconds=15 * MINUTE,
         clear_seconds=5 * MINUTE,
@@ -140,7 +140,7 @@ RULES = (
     ),
     Rule(
         name="NotificationsDropped",
-        condition=Rate(gain("dwd.notifying.dropped", seconds=15 * MINUTE), 1, "Dropped events: {value}"),
+        condition=Rate(increase("dwd.notifying.dropped", seconds=15 * MINUTE), 1, "Dropped events: {value}"),
         severity=Severity.CRITICAL,
         for_seconds=MINUTE,
         clear_seconds=MINUTE,

@@ -4,7 +4,7 @@ from dwd.features.alerting.core.conditions.anomaly import Anomaly
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Ratio
 from dwd.features.alerting.core.conditions.signal import Signal, Unit
 from dwd.features.alerting.core.rule import Rule, Severity
-from dwd.features.alerting.rules.signals import DAY, HOUR, MINUTE, WEEK, gain
+from dwd.features.alerting.rules.signals import DAY, HOUR, MINUTE, WEEK, increase
 from dwd.runtime.observability.query import NODE, Query, Read
 
 _TRAFFIC = Query(metric="dwd.gateway.requests", read=Read.RATE, window_seconds=HOUR)
@@ -14,8 +14,8 @@ RULES = (
     Rule(
         name="RequestsFailing",
         condition=Ratio(
-            part=gain("dwd.gateway.requests", NODE, seconds=5 * MINUTE, status="500|503"),
-            whole=gain("dwd.gateway.requests", NODE, seconds=5 * MINUTE),
+            part=increase("dwd.gateway.requests", NODE, seconds=5 * MINUTE, status="500|503"),
+            whole=increase("dwd.gateway.requests", NODE, seconds=5 * MINUTE),
             comparison=Is.ABOVE,
             bound=0.05,
             whole_min=20,
@@ -34,7 +34,7 @@ RULES = (
     ),
     Rule(
         name="RequestsShed",
-        condition=Rate(gain("dwd.gateway.shed", NODE, seconds=5 * MINUTE), 30, "The node shed {value} requests"),
+        condition=Rate(increase("dwd.gateway.shed", NODE, seconds=5 * MINUTE), 30, "The node shed {value} requests"),
         severity=Severity.WARNING,
         for_seconds=10 * MINUTE,
         clear_seconds=5 * MINUTE,
@@ -49,7 +49,7 @@ RULES = (
     Rule(
         name="ConnectionsRefused",
         condition=Rate(
-            gain("dwd.connections.refused", NODE, "listener", seconds=5 * MINUTE),
+            increase("dwd.connections.refused", NODE, "listener", seconds=5 * MINUTE),
             30,
             "{value} connections were rejected",
         ),

@@ -6,7 +6,7 @@ from dwd.features.alerting.core.conditions.composite import Both
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Inhibition, Rule, Severity
-from dwd.features.alerting.rules.signals import DAY, MINUTE, flag, gain, level
+from dwd.features.alerting.rules.signals import DAY, MINUTE, flag, increase, level
 from dwd.net.pki.renewal import URGENT, WARN
 from dwd.runtime.observability.query import NODE, Combine
 
@@ -22,7 +22,7 @@ _OPERATOR_OVERDUE = Threshold(flag("dwd.operators.certificate.overdue", "operato
 
 def _match_findings(detectors: str) -> Rate:
     return Rate(
-        gain("dwd.security.findings", "detector", seconds=15 * MINUTE, detector=detectors), 1, "Findings: {value}"
+        increase("dwd.security.findings", "detector", seconds=15 * MINUTE, detector=detectors), 1, "Findings: {value}"
     )
 
 
@@ -121,7 +121,7 @@ RULES = (
     Rule(
         name="SignInsRefused",
         condition=Rate(
-            gain("dwd.authentication.refused", "door", seconds=5 * MINUTE),
+            increase("dwd.authentication.refused", "door", seconds=5 * MINUTE),
             100,
             "{value} requests failed authentication",
         ),
@@ -175,7 +175,7 @@ RULES = (
     ),
     Rule(
         name="SqlInjectionSeen",
-        condition=Rate(gain("dwd.sql.suspicious", "technique", seconds=15 * MINUTE), 1, "Queries: {value}"),
+        condition=Rate(increase("dwd.sql.suspicious", "technique", seconds=15 * MINUTE), 1, "Queries: {value}"),
         severity=Severity.WARNING,
         for_seconds=0,
         clear_seconds=MINUTE,

@@ -29,7 +29,7 @@ def flag(metric: str, *by: str, combine: Combine = Combine.MAX, of_leader: bool 
     return Signal(query=query, unit=Unit.FLAG, of_leader=of_leader)
 
 
-def gain(metric: str, *by: str, seconds: int, combine: Combine = Combine.SUM, **where: str) -> Signal:
+def increase(metric: str, *by: str, seconds: int, combine: Combine = Combine.SUM, **where: str) -> Signal:
     """Returns a signal for a counter's increase over the last `seconds`."""
     query = Query(
         metric=metric, read=Read.INCREASE, window_seconds=seconds, by=by, combine=combine, where=_make_matchers(where)
@@ -43,7 +43,7 @@ def _make_matchers(where: dict[str, str]) -> tuple[Matcher, ...]:
 
 
 UPTIME = level("dwd.process.uptime", NODE, unit=Unit.SECONDS)
-STARTS = gain("dwd.process.starts", NODE, seconds=15 * MINUTE)
+STARTS = increase("dwd.process.starts", NODE, seconds=15 * MINUTE)
 LEADERLESS = level("dwd.raft.leaderless", NODE)
 """Every node has this series for as long as it reports its state at all."""
 MEMBER_DOWN = flag("dwd.cluster.member.down", MEMBER, of_leader=True)

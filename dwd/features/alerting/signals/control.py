@@ -29,17 +29,17 @@ _GRACE_STEP = 2
 """The step in which a CA rotation waits for operators. In the others it waits for nodes and regions."""
 
 
-def of_members(topology: Topology, now_ms: int) -> Values:
+def member_gauges(topology: Topology, now_ms: int) -> Values:
     maintenance, failed_over = absences(topology, AbsenceKind.MAINTENANCE), absences(topology, AbsenceKind.FAILOVER)
     for row in topology.nodes:
         member = {"member": row.name}
         yield gauges.MEMBER_DOWN, row.liveness is Liveness.DOWN, member
-        yield gauges.MEMBER_IN_MAINTENANCE, row.node in maintenance and maintenance[row.node].holds(now_ms), member
+        yield gauges.MEMBER_IN_MAINTENANCE, row.node in maintenance and maintenance[row.node].is_active(now_ms), member
         yield gauges.MEMBER_FAILED_OVER, row.node in failed_over, member
     yield gauges.VERSIONS, len({row.version_newest for row in topology.nodes}), {}
 
 
-def of_operators(rows: Iterable[OperatorRow], now_ms: int) -> Values:
+def operator_gauges(rows: Iterable[OperatorRow], now_ms: int) -> Values:
     """Yields whether each operator's renewal is overdue. Like `dwctl status`, it ignores long-expired certificates."""
     for row in rows:
         recent = now_ms - row.expires_unix_ms < WARN.total_seconds() * 1000
@@ -67,7 +67,7 @@ class Stalls:
         self._records = Records("job.stalls", SavedStalls, meta=meta, clock=clock)
         self._since: dict[str, int] = {}
 
-    def of_jobs(self, live: Iterable[JobRow], now_ms: int) -> Values:
+    def job_gauges(self, live: Iterable[JobRow], now_ms: int) -> Values:
         before, self._since = self._since | self._saved(), {}
         for row in live:
             since_ms = now_ms
@@ -101,4 +101,4 @@ class Stalls:
         return key if is_retrying(row.blocker) or key in stalled else ""
 
     def _saved(self) -> dict[str, int]:
-        return next((record.value.since for record in self._records.known(self._meta.view)), {})
+        return next((record.value.since for record in self._records.read_local(self._meta.view)), {})

@@ -21,7 +21,7 @@ DEVICE_STATES = ("failed", "read_only", "hung", "full")
 GROUPS_IN_A_PIECE = 100
 
 
-def of_groups(host: HostView, down: Collection[NodeId], uncounted: int, dead: int = 0) -> Work[Values]:
+def group_gauges(host: HostView, down: Collection[NodeId], uncounted: int, dead: int = 0) -> Work[Values]:
     """Computes the Raft group gauges. `uncounted` is the number of shards led here that have no block count.
 
     `dead` is the number of shards without a living replica, which control's leader reports in their place.
@@ -49,15 +49,15 @@ def of_groups(host: HostView, down: Collection[NodeId], uncounted: int, dead: in
     return ((instrument, count, {}) for instrument, count in counts.items())
 
 
-def of_devices(reports: Iterable[DeviceReport]) -> Values:
+def device_gauges(reports: Iterable[DeviceReport]) -> Values:
     for report in reports:
         state, _ = state_of(report)
         for candidate in DEVICE_STATES:
             yield gauges.DEVICE_STATE, state == candidate, {"device": hex_id(report.device), "state": candidate}
 
 
-def of_blocks(walker: Walker) -> Values:
-    counts = walker.counting()
+def block_gauges(walker: Walker) -> Values:
+    counts = walker.sum_counts()
     yield gauges.BLOCKS_SHORT, counts.degraded, {"state": "degraded"}
     yield gauges.BLOCKS_SHORT, len(counts.exposed), {"state": "exposed"}
     yield gauges.BLOCKS_SHORT, counts.unreadable, {"state": "unreadable"}
@@ -69,7 +69,7 @@ def of_certificate(life: Life, now_ms: int) -> Values:
         yield gauges.CERTIFICATE_OVERDUE, alarm_of(life, now_ms) >= level, {"urgency": level.name.lower()}
 
 
-def of_workers(workers: Iterable[WorkerStatus], once_paused: set[str]) -> Values:
+def worker_gauges(workers: Iterable[WorkerStatus], once_paused: set[str]) -> Values:
     """Yields gauges for the few workers that have ever failed or been paused. Updates `once_paused`."""
     for worker in workers:
         paused = worker.state is WorkerState.PAUSED

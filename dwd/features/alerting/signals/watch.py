@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 
-from dwd.api.admin.rpc.raft_status import not_held
+from dwd.api.admin.rpc.raft_status import count_missing_groups
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.features.alerting.points import LEADER_SIGNALS
@@ -18,7 +18,7 @@ from dwd.features.context import FeatureContext
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness
 from dwd.runtime.observability.metrics import Gauge, Label, Reading
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 from dwd.runtime.worker import Progress
 
 SAVE_SECONDS = 1.0
@@ -49,7 +49,7 @@ class StateWatch:
         self._device_states: object = None
 
     @contextmanager
-    def exported(self) -> Iterator[None]:
+    def export_gauges(self) -> Iterator[None]:
         """Exports the gauges during the block."""
         with ExitStack() as stack:
             for instrument in (*gauges.OF_THE_LEADER, *gauges.OF_EACH_NODE):
@@ -58,14 +58,16 @@ class StateWatch:
 
     async def work(self) -> Progress:
         context, samples = self._context, defaultdict(list)
-        devices = list(node.of_devices(await context.blocks.devices(recount=False)))
+        devices = list(node.device_gauges(await context.blocks.devices(recount=False)))
         period, is_recent = context.workers.quiet.period, context.clock.monotonic() - self._sampled_at < QUIET_SECONDS
         if is_recent and devices == self._device_states and period is not None and period is self._quiet_period:
             return Progress.IDLE
         self._quiet_period, self._device_states = period, devices
         topology, walker = context.meta.view.topology_or_none(), context.healing.walker
         down = {row.node for row in topology.nodes if row.liveness is Liveness.DOWN} if topology else set()
-        groups = await in_turns(node.of_groups(context.host, down, len(walker.uncounted()), self._dead_shards))
+        groups = await run_in_steps(
+            node.group_gauges(context.host, down, len(walker.list_uncounted_shards()), self._dead_shards)
+        )
         for instrument, value, labels in (*groups, *devices, *self._others(topology)):
             samples[instrument].append((float(value), labels))
         self._seen, self._sampled_at = dict(samples), context.clock.monotonic()
@@ -84,7 +86,7 @@ class StateWatch:
         elsewhere = shards.difference(self._context.host.groups())
         if self._dead_shards or self._asked_about != (elsewhere, down):
             living = [row.node for row in topology.nodes if row.node not in down]
-            missing, unsure = await not_held(self._context, elsewhere, living)
+            missing, unsure = await count_missing_groups(self._context, elsewhere, living)
             now = self._context.clock.monotonic()
             since = now if self._unsure_since is None else self._unsure_since
             self._unsure_since = since if unsure else None
@@ -95,15 +97,15 @@ class StateWatch:
 
     def _others(self, topology: Topology | None) -> Values:
         context, now_ms = self._context, self._context.clock.unix_ms()
-        yield from node.of_blocks(context.healing.walker)
+        yield from node.block_gauges(context.healing.walker)
         yield from node.of_certificate(context.certificate().life, now_ms)
-        yield from node.of_workers(context.workers.snapshot(), self._once_paused)
+        yield from node.worker_gauges(context.workers.snapshot(), self._once_paused)
         if topology is not None and context.host.leads(CONTROL_GROUP):
-            yield from control.of_members(topology, now_ms)
-            yield from control.of_operators(context.meta.view.operators().operators, now_ms)
+            yield from control.member_gauges(topology, now_ms)
+            yield from control.operator_gauges(context.meta.view.operators().operators, now_ms)
             for signals in self._added:
                 yield from signals(context)
-            yield from self._stalls.of_jobs(context.jobs.live(), now_ms)
+            yield from self._stalls.job_gauges(context.jobs.live(), now_ms)
 
     def _reading(self, instrument: Gauge) -> Reading:
         deposed = instrument in gauges.OF_THE_LEADER and not self._context.host.leads(CONTROL_GROUP)

@@ -13,15 +13,15 @@ from google.protobuf import message_factory
 from dwd.api.admin.admin_only import require_admin_for
 from dwd.api.admin.kinds.handler import Call
 from dwd.api.admin.rpc.invoker import AdminCall, AdminInvoker
-from dwd.api.admin.rpc.middleware.calls import describe
+from dwd.api.admin.rpc.middleware.calls import populate_request
 from dwd.api.plugins.registry import method_descriptor
 from dwd.base.cluster_file.problems import KeyPath
 from dwd.base.errors import Busy, DwError, InvalidArgument
 from dwd.base.fixed_limits import is_fixed_limit
 from dwd.features.apply.buckets.calls import list_job_arguments
-from dwd.features.apply.planner import Plan, take_turns
+from dwd.features.apply.planner import Plan, iter_yielding
 from dwd.features.context import FeatureContext
-from dwd.net.middleware.current import served
+from dwd.net.middleware.current import get_current_request
 from dwd.net.pki.peers import Peer
 
 RETRY_SECONDS = 0.25
@@ -32,17 +32,17 @@ class Executor:
     """Runs a plan. Its errors name the failing entry, whose path is also in the field `path` as JSON."""
 
     def __init__(self, context: FeatureContext, peer: Peer) -> None:
-        self._context, self._peer, self._origin = context, peer, served()
+        self._context, self._peer, self._origin = context, peer, get_current_request()
         self._invoker = AdminInvoker(context.servicer, context.middleware, self._ensure_fresh)
 
     async def authorize(self, plan: Plan) -> None:
         """Raises PermissionDenied if the caller's role or a compliance framework forbids any of the calls."""
-        async for path, call in take_turns(plan.calls):
+        async for path, call in iter_yielding(plan.calls):
             with _name_entry(path, "nothing was changed"):
                 prepared = self._prepare(call)
-                with self._context.middleware.refusing(prepared.request):
+                with self._context.middleware.record_denials(prepared.request):
                     await self._invoker.authorize(prepared.request, prepared.role, prepared.message)
-                    describe(prepared.request, prepared.message())
+                    populate_request(prepared.request, prepared.message())
                     require_admin_for(self._context, self._peer, "change", call.settings)
                     if not call.method.startswith(("Backups/Remove", "Drills/")):  # the plan may add a replacement
                         await self._context.middleware.check_again(prepared.request)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.kinds.fields import blaming
+from dwd.api.admin.kinds.fields import attribute_errors_to
 from dwd.api.admin.kinds.handler import InvalidField, require_unchanged
 from dwd.api.admin.rpc.bucket_regions import RPO_SECONDS_MIN
 from dwd.base.policy import AUTO
@@ -14,7 +14,7 @@ from dwd.blocks.placement.goals import GOAL
 from dwd.features.apply.buckets.calls import PLACEMENT, BucketChange, build_policy
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.core.names import NEW_BUCKET_NAME
-from dwd.objects.replication import checked_regions
+from dwd.objects.replication import validate_data_regions
 from dwd.objects.settings import CLASSIC_BUCKETS
 
 
@@ -24,12 +24,12 @@ def check_storage(context: AdminContext, change: BucketChange) -> None:
         NEW_BUCKET_NAME.check(change.name)
     else:
         require_unchanged(wanted, current, "owner", hint=f"write `owner: {current.owner}`")
-    with blaming("tier"):
+    with attribute_errors_to("tier"):
         policy = build_policy(wanted)
     if current.tier and not wanted.tier:
         raise InvalidField("tier", "a bucket's own tier cannot be removed", hint="name another tier")
     if change.differs(*PLACEMENT) and policy.profile not in {"", AUTO}:
-        with blaming("profile"):
+        with attribute_errors_to("profile"):
             context.regions.objects.blocks.validate(replace(policy, goal=GOAL.of(context.meta.view.topology())))
     if wanted.named_key and not wanted.encryption:
         raise InvalidField("encryption", "a named key requires encryption", hint="write true, or `named_key: ''`")
@@ -80,8 +80,8 @@ def check_regions(context: AdminContext, change: BucketChange) -> None:
             raise InvalidField(key, "this cluster is not in a federation", hint="remove the key, or join one first")
         return
     if (wanted.regions, wanted.rules) != (current.regions, current.rules):
-        with blaming("replication.regions"):
-            checked_regions(federation, wanted.regions)
+        with attribute_errors_to("replication.regions"):
+            validate_data_regions(federation, wanted.regions)
         targets, own = {rule.region for rule in wanted.rules}, federation.own.name
         if targets and (own in targets or set(wanted.regions) != {own, *targets}):
             hint = f"give each other region a rule, and list them with {own} under regions"

@@ -9,7 +9,7 @@ from functools import lru_cache
 from typing import Any
 
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.kinds.fields import blaming
+from dwd.api.admin.kinds.fields import attribute_errors_to
 from dwd.api.admin.kinds.handler import Call, Handler, InvalidField, Reference, reveal
 from dwd.api.admin.points import SYSTEM_BUCKETS
 from dwd.api.s3.rpc.bucket_configuration import BYTES_MAX
@@ -18,13 +18,13 @@ from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.notifications import KIND as NOTIFICATION
 from dwd.base.policy import AUTO, tier_name
 from dwd.base.replication import REPLICATION, Consistency
-from dwd.base.strong_buckets import not_offered
+from dwd.base.strong_buckets import strong_unsupported_error
 from dwd.base.work import finish
 from dwd.features.apply.buckets.calls import BucketChange
 from dwd.features.apply.buckets.checks import check_access, check_regions, check_storage
 from dwd.features.apply.buckets.documents import CODECS, build_acl, decode_notifications, encode_notifications
 from dwd.features.apply.buckets.model import BLOCKS, COMPRESSIONS, Bucket, BucketQuota, BucketReplication
-from dwd.features.apply.planner import take_turns
+from dwd.features.apply.planner import iter_yielding
 from dwd.meta.core.control.commands import Holder
 from dwd.meta.core.control.documents import DOCUMENT_BYTES_MAX
 from dwd.meta.core.control.iam.entities import STS_USER
@@ -34,10 +34,10 @@ from dwd.objects.access.acl import Canned, canned_acl, is_public
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.public import is_public_policy
-from dwd.objects.access.stored_format import stored_block, stored_ownership
+from dwd.objects.access.stored_format import read_public_access_block, stored_ownership
 from dwd.objects.core.content_rules import decode_rules
 from dwd.objects.core.content_validator import build_validator
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 _KEPT = Bucket.model_fields.keys() - set(Bucket.removed_by_prune)
 _NEVER_EMPTY = ("owner", "profile", "compression", "encryption", "ownership", "block_public_access")
@@ -63,7 +63,7 @@ class BucketHandler(Handler[Bucket]):
             for row in page
             if not any(is_system(self.view, row.name) for is_system in system)
         )
-        return {row.name: self._read_entry(row) async for row in take_turns(rows)}
+        return {row.name: self._read_entry(row) async for row in iter_yielding(rows)}
 
     def normalize(self, name: str, wanted: Bucket, current: Bucket | None) -> Bucket:
         if wanted == current:
@@ -95,11 +95,11 @@ class BucketHandler(Handler[Bucket]):
         check_storage(self.context, change)
         check_regions(self.context, change)
         if wanted.rules and change.differs("rules"):
-            with blaming("rules"):
-                await in_turns(build_validator(decode_rules(CODECS["rules"].encode(wanted.rules))))
+            with attribute_errors_to("rules"):
+                await run_in_steps(build_validator(decode_rules(CODECS["rules"].encode(wanted.rules))))
         if wanted.policy is not None and change.differs("policy"):
-            with blaming("policy"):
-                policy = await in_turns(read_policy(CODECS["policy"].encode(wanted.policy), name))
+            with attribute_errors_to("policy"):
+                policy = await run_in_steps(read_policy(CODECS["policy"].encode(wanted.policy), name))
             public_policy = is_public_policy(policy)
         public_acl = change.differs("acl") and is_public(build_acl(wanted.acl or ()))
         self.warnings += check_access(
@@ -114,7 +114,7 @@ class BucketHandler(Handler[Bucket]):
     async def plan_removal(self, name: str, current: Bucket) -> list[Call]:
         """Plans to delete an empty bucket. DeleteBucket checks again, so a write after this plan is safe too."""
         if current.replication.consistency is Consistency.STRONG:
-            raise not_offered(name, "deleting the bucket")
+            raise strong_unsupported_error(name, "deleting the bucket")
         federation = self.view.federation()
         is_elsewhere = federation is not None and not self.view.replication(name).holds_all(federation.own)
         shares = [share async for share in usage(self.context.meta, [name], deadline=self.context.deadline())]
@@ -142,7 +142,7 @@ class BucketHandler(Handler[Bucket]):
 
     def _read_entry(self, row: BucketRow) -> Bucket:
         documents = self.view.documents(row.name)
-        block, ownership = stored_block(documents), stored_ownership(documents)
+        block, ownership = read_public_access_block(documents), stored_ownership(documents)
         fields: dict[str, Any] = {
             "owner": row.owner,
             "profile": row.profile or AUTO,
@@ -161,17 +161,17 @@ class BucketHandler(Handler[Bucket]):
                 fields[key] = self._decode(key, documents[codec.kind])
         if NOTIFICATION in documents:
             fields |= decode_notifications(documents[NOTIFICATION])
-        for key, read_quota in (("quota", self.view.quota), ("quota_all_regions", self.view.federal_quota)):
+        for key, read_quota in (("quota", self.view.quota), ("quota_all_regions", self.view.federation_quota)):
             if (quota := read_quota(Holder.BUCKET, row.name)).bytes or quota.objects:
                 fields[key] = BucketQuota(bytes=quota.bytes, objects=quota.objects)
-        if REPLICATION in documents or self.view.pact(row.name):
+        if REPLICATION in documents or self.view.strong_config(row.name):
             fields["replication"] = self._read_replication(row.name)
         return Bucket(**fields)
 
     def _read_replication(self, name: str) -> BucketReplication:
         stored = asdict(self.view.replication(name))
         stored["rules"] = [rule | {"tags": dict(rule["tags"])} for rule in stored["rules"]]
-        if self.view.pact(name):
+        if self.view.strong_config(name):
             stored["consistency"] = Consistency.STRONG
         return BucketReplication(**{key: stored[key] for key in BucketReplication.model_fields})
 
@@ -181,7 +181,7 @@ def _shorten_block(settings: tuple[str, ...]) -> bool | tuple[str, ...]:
 
 
 def _encode_document(key: str, value: Any) -> bytes:
-    with blaming(key):
+    with attribute_errors_to(key):
         is_too_large = isinstance(value, S3Document) and len(value.to_xml().encode()) > BYTES_MAX.get(
             key, DOCUMENT_BYTES_MAX
         )

@@ -30,7 +30,7 @@ async def restart_audit_log(context: FeatureContext, reason: str, by: str) -> No
     Raises SafetyRefused, Conflict or Unavailable.
     """
     restart = Restart(meta=context.meta, clock=context.clock)
-    if (founded := await restart.founded()) is not None:
+    if (founded := await restart.find_group_record()) is not None:
         await _require_lost(context)
         sealed = await retention_context(context).archive.current()
         lost = f"its records after {sealed.sealed} were" if sealed.sealed else "all its records were"
@@ -44,7 +44,7 @@ async def restart_audit_log(context: FeatureContext, reason: str, by: str) -> No
             purpose=reason,
             detail=f"no replica of the previous audit log remains; {lost} not archived and are lost",
         )
-        await restart.order(founded, context.node, note)
+        await restart.request_restart(founded, context.node, note)
     deadline = context.clock.monotonic() + FOUNDING_SECONDS
     while not context.meta.has_trail() or (founded and restart.count() <= founded.value.restarts):
         if context.clock.monotonic() > deadline:

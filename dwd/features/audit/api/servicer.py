@@ -11,7 +11,7 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.filters import bucket_filter, caller_filter, no_match, unknown
+from dwd.api.admin.filters import make_filter_error, make_unknown_word_error, parse_bucket_filter, parse_caller_filter
 from dwd.api.plugins.registry import METHODS
 from dwd.api.rest.blobs.table import ENDPOINTS
 from dwd.api.s3.core.routing import Operation
@@ -19,7 +19,7 @@ from dwd.base.choices import parse_choice
 from dwd.base.errors import DwError, InvalidArgument, InvariantViolation
 from dwd.base.formats.audit.events import TEXT_FIELDS, Kind, Outcome, split_event
 from dwd.base.ids import hex_id
-from dwd.base.remarks import kept_remark
+from dwd.base.remarks import sanitize_remark
 from dwd.base.units import MIB, UNIX_MS_MAX
 from dwd.base.work import Work
 from dwd.features.audit.api.restart import restart_audit_log
@@ -34,12 +34,12 @@ from dwd.features.audit.retention.proofs import prove
 from dwd.features.audit.retention.segments import PIECE_RECORDS
 from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.context import FeatureContext
-from dwd.net.middleware.current import changed
+from dwd.net.middleware.current import record_audit_change
 from dwd.net.middleware.request import Interface
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import audit_pb2 as pb
 from dwd.pb.admin.v1 import audit_pb2_grpc
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 Context = grpc.aio.ServicerContext[Any, Any]
 LIST_DEFAULT = 100
@@ -74,16 +74,16 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
         self._filters = AuditFilters(self._history, _list_audited_operations())
 
     async def QueryAudit(self, request: pb.QueryAuditRequest, context: Context) -> pb.AuditPage:
-        query = await self._filters.checked(query_of(request.filter, newest_first=request.newest_first))
+        query = await self._filters.normalize(query_of(request.filter, newest_first=request.newest_first))
         limit = min(_require_non_negative(request.limit, "limit") or LIST_DEFAULT, PAGE_RECORDS)
         head, stale = await self._history.head()
         page = await self._history.query(query, cursor=_require_non_negative(request.cursor, "cursor"), limit=limit)
-        reply = await in_turns(page_message(page))
+        reply = await run_in_steps(page_message(page))
         reply.newest, reply.stale = head.last, stale
         return reply
 
     async def FollowAudit(self, request: pb.FollowAuditRequest, context: Context) -> AsyncIterator[pb.AuditPage]:
-        query = await self._filters.checked(query_of(request.filter))
+        query = await self._filters.normalize(query_of(request.filter))
         cursor, peer = _require_non_negative(request.cursor, "cursor") or 1, peer_of(context)
         while True:
             _ = self._context.role_of(peer)
@@ -91,14 +91,14 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
             if cursor > newest:
                 await asyncio.sleep(FOLLOW_SECONDS)
                 continue
-            reply = await in_turns(page_message(await self._history.query(query, cursor=cursor)))
+            reply = await run_in_steps(page_message(await self._history.query(query, cursor=cursor)))
             cursor = reply.cursor or max(newest, reply.records[-1].sequence if reply.records else 0) + 1
             reply.cursor, reply.newest = cursor, newest
             yield reply
 
     async def ExportAudit(self, request: pb.ExportAuditRequest, context: Context) -> AsyncIterator[pb.AuditPiece]:
         form, peer = parse_choice(Form, request.format or Form.JSONL, "format", "audit.word"), peer_of(context)
-        query = await self._filters.checked(query_of(request.filter))
+        query = await self._filters.normalize(query_of(request.filter))
         async with aclosing(export(self._history, query, form)) as pieces:
             async for piece in pieces:
                 _ = self._context.role_of(peer)
@@ -123,11 +123,11 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
             await reader.root_now()
         rooted = (await reader.head(fresh=True)).rooted
         through = min(request.through or rooted, rooted)
-        sealed = await self._retention.archiver.seal(through) if through else 0
+        sealed = await self._retention.archiver.archive_segment(through) if through else 0
         return pb.SealAuditReply(through=through, sealed=sealed, bucket=self._retention.archive.state().bucket)
 
     async def HoldAudit(self, request: pb.HoldAuditRequest, context: Context) -> pb.AuditStatus:
-        reason = kept_remark(request.reason, "audit.reason", most=REASON_CHARACTERS_MAX)
+        reason = sanitize_remark(request.reason, "audit.reason", most=REASON_CHARACTERS_MAX)
         state = await self._retention.archive.set_hold(reason)
         self._context.workers.wake(self._retention.archiver.name)
         return await self._build_status(state)
@@ -135,11 +135,11 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
     async def RotateAuditKey(self, request: pb.RotateAuditKeyRequest, context: Context) -> pb.AuditStatus:
         reader = self._history.reader
         await reader.rotate_key()
-        changed("public_key", reader.former_keys()[-1].public.hex(), (await reader.public_key()).hex())
+        record_audit_change("public_key", reader.former_keys()[-1].public.hex(), (await reader.public_key()).hex())
         return await self._build_status(self._retention.archive.state())
 
     async def RestartAudit(self, request: pb.RestartAuditRequest, context: Context) -> pb.AuditStatus:
-        reason = kept_remark(request.reason, "audit.reason", most=REASON_CHARACTERS_MAX, required=True)
+        reason = sanitize_remark(request.reason, "audit.reason", most=REASON_CHARACTERS_MAX, required=True)
         await restart_audit_log(self._context, reason, str(peer_of(context)))
         self._context.workers.wake(self._retention.archiver.name)
         return await self._build_status(self._retention.archive.state())
@@ -157,7 +157,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
         for anchor in await self._anchors.rows():
             reply = pb.AnchoredRoots(anchor=anchor.name)
             try:
-                async with aclosing(self._anchors.held(anchor)) as roots:
+                async with aclosing(self._anchors.list_anchored_roots(anchor)) as roots:
                     async for number, digest in roots:
                         reply.roots.append(f"{number}-{digest.hex()}")
                         if len(reply.roots) == ROOTS_A_MESSAGE:
@@ -256,14 +256,14 @@ class AuditFilters:
         methods = (f"admin:{method.rpartition('/')[2]}" for method in METHODS)
         self._actions = sorted({*operations, *methods, *OWN_ACTIONS, *(f"{door}:UseKey" for door in Interface)})
 
-    async def checked(self, query: Query) -> Query:
+    async def normalize(self, query: Query) -> Query:
         """Returns the query with its values spelled as in the records. Raises InvalidArgument."""
         corrected: dict[str, Any] = {}
         readers = {
-            "user": caller_filter,
+            "user": parse_caller_filter,
             "action": self._parse_action,
             "address": _parse_address,
-            "bucket": bucket_filter,
+            "bucket": parse_bucket_filter,
         }
         for field, read in readers.items():
             if not (text := getattr(query, field)):
@@ -286,9 +286,11 @@ class AuditFilters:
         word = text.strip().lower()
         matches = [action for action in self._actions if word in {action.lower(), action.lower().partition(":")[2]}]
         if len(matches) > 1:
-            raise no_match(f"action {text!r} is ambiguous", f"specify {' or '.join(matches)}")
+            raise make_filter_error(f"action {text!r} is ambiguous", f"specify {' or '.join(matches)}")
         if not matches:
-            raise unknown("action", text, self._actions, "specify an action such as s3:GetObject or admin:CreateUser")
+            raise make_unknown_word_error(
+                "action", text, self._actions, "specify an action such as s3:GetObject or admin:CreateUser"
+            )
         return matches[0]
 
 
@@ -296,6 +298,6 @@ def _parse_address(text: str) -> str:
     try:
         return str(ipaddress.ip_address(text.strip(" []")))
     except ValueError:
-        raise no_match(
+        raise make_filter_error(
             f"{text[:64]!r} is not a valid IP address", "specify a single address, without a port or prefix length"
         ) from None

@@ -13,11 +13,19 @@ import grpc
 from dwd.api.admin.remotes import check_authority
 from dwd.base.errors import Unavailable
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome, encode_event
-from dwd.base.formats.audit.records import GENESIS, chained
+from dwd.base.formats.audit.records import GENESIS, build_chained_record
 from dwd.base.ids import CONTROL_GROUP, stamp_of
 from dwd.features.audit.retention.wiring import retention_context
-from dwd.features.audit.siem.core.sinks import OVER_SYSLOG, Cursor, Sink, bad_sink, checked, parse_kind, vendor_port
-from dwd.features.audit.siem.delivery import client_context, cluster_name, deliver, with_message_size, with_port
+from dwd.features.audit.siem.core.sinks import (
+    OVER_SYSLOG,
+    Cursor,
+    Sink,
+    bad_sink,
+    parse_kind,
+    validate_sink,
+    vendor_port,
+)
+from dwd.features.audit.siem.delivery import choose_port, client_context, cluster_name, deliver, with_message_size
 from dwd.features.audit.siem.store import SinkStore
 from dwd.features.context import FeatureContext
 from dwd.net.rpc.guard import peer_of
@@ -48,7 +56,7 @@ class SiemServicer(siem_pb2_grpc.SiemServicer):
             changed_by=str(peer_of(context)),
             cursor=Cursor(next=head.first) if request.from_start else at_end,
         )
-        sink = checked(requested, request.secret)
+        sink = validate_sink(requested, request.secret)
         check_authority(sink.authority)
         if sink.kind in OVER_SYSLOG and request.secret:
             await check_identity(request.secret)
@@ -56,7 +64,7 @@ class SiemServicer(siem_pb2_grpc.SiemServicer):
         version = self._context.meta.version(CONTROL_GROUP)
         sink = with_message_size(sink, old, is_given=request.HasField("message_bytes_max"), active_version=version)
         if port := vendor_port(requested):
-            sink = await with_port(sink, port, old)
+            sink = await choose_port(sink, port, old)
         keeps_cursor = not request.from_start
         stored = await self._store.add(sink, request.secret, replacing=request.replace, keeps_cursor=keeps_cursor)
         return _to_message(stored, head.last)
@@ -76,7 +84,7 @@ class SiemServicer(siem_pb2_grpc.SiemServicer):
         event = AuditEvent(
             at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.OK, action="siem:Test", user=str(peer_of(context))
         )
-        record = chained(0, stamp_of(now_ms), self._context.node, GENESIS, encode_event(event))
+        record = build_chained_record(0, stamp_of(now_ms), self._context.node, GENESIS, encode_event(event))
         receipt = await deliver(
             stored.value, self._store.secret(stored), [record], cluster_name(self._context.meta.view)
         )

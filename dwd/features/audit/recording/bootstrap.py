@@ -27,7 +27,7 @@ from dwd.base.limits import CALL_SECONDS
 from dwd.features.audit.recording.core.queries import FormerKey
 from dwd.meta.client import MetaClient
 from dwd.meta.core.audit.commands import FOUNDED_KIND, RENEWAL_VERSION, VERSION, AppendActs
-from dwd.meta.core.command_versions import too_early
+from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.records.commands import ABSENT, SetRecord, SetRecords
 from dwd.meta.core.migrations.commands import BY_FOUNDING
 from dwd.meta.records import Kept, Records
@@ -111,15 +111,15 @@ class Restart:
 
     def count(self) -> int:
         """Returns the number of restarts, according to the local copy of the control state."""
-        return sum(record.value.restarts for record in self._groups.known(self._meta.view))
+        return sum(record.value.restarts for record in self._groups.read_local(self._meta.view))
 
-    async def founded(self) -> Kept[BootstrapState] | None:
+    async def find_group_record(self) -> Kept[BootstrapState] | None:
         """Returns the record of the current group, or None while one is being created. Raises Conflict."""
         if self._meta.version(CONTROL_GROUP) < RENEWAL_VERSION:
-            raise too_early("restarting the audit log", RENEWAL_VERSION)
+            raise version_needed_error("restarting the audit log", RENEWAL_VERSION)
         return await self._groups.find(NAME)
 
-    async def order(self, founded: Kept[BootstrapState], founder: NodeId, note: AuditEvent) -> None:
+    async def request_restart(self, founded: Kept[BootstrapState], founder: NodeId, note: AuditEvent) -> None:
         """Requests the restart. The group must have no replica left. Raises Conflict if a newer group exists."""
         claim = await self._claims.find(NAME)
         if claim is None:

@@ -35,7 +35,7 @@ class AuditContext:
         reader = Reader(replicas, root_signer, keys=keys, flush=recorder.flush)
         return cls(recorder=recorder, reader=reader, founder=founder, root_signer=root_signer, clock=clock)
 
-    def found_wrong(self, group: GroupId, why: str) -> None:
+    def record_corruption(self, group: GroupId, why: str) -> None:
         """Records that the local replica of the audit log was wrong, because its repair leaves no other evidence."""
         if group == AUDIT_GROUP:
             metrics.CHAIN_BREAKS.add()

@@ -23,12 +23,12 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, LogIndex, stamp_ms
 from dwd.base.units import HOUR_MS
 from dwd.features.audit.recording.bootstrap import KEY_KIND, NAME, BootstrapState
-from dwd.features.audit.recording.core.backlog import unavailable
+from dwd.features.audit.recording.core.backlog import unavailable_error
 from dwd.features.audit.recording.core.queries import FormerKey
 from dwd.features.audit.recording.replicas import Replicas
 from dwd.meta.client import MetaClient
 from dwd.meta.core.audit.commands import RENEWAL_VERSION, CutRoot, ListRoots, SignRoot, TrailHead
-from dwd.meta.core.command_versions import too_early
+from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.records import Kept, Records
 from dwd.net.keys.keyring import Keyring
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
@@ -47,12 +47,12 @@ class SigningKey:
     former: tuple[FormerKey, ...]
     revision: int
 
-    def vouched(self, root: Root) -> Root | None:
+    def verify_and_sign(self, root: Root) -> Root | None:
         """Returns the root signed with this key, or None if its existing signature is not valid for its number."""
-        if root.signed_by(self.public):
+        if root.is_signed_by(self.public):
             return root
         valid = (key.public for key in self.former if key.last_root is None or root.number <= key.last_root)
-        return replace(root, signature=self.private.sign(root.message)) if any(map(root.signed_by, valid)) else None
+        return replace(root, signature=self.private.sign(root.message)) if any(map(root.is_signed_by, valid)) else None
 
     def __repr__(self) -> str:
         return f"SigningKey({self.public.hex()})"
@@ -66,24 +66,24 @@ class Keys:
         self._records = Records(KEY_KIND, BootstrapState, meta=meta, clock=clock, ring=ring)
         self._key: SigningKey | None = None
 
-    def known(self) -> SigningKey:
+    def cached_key(self) -> SigningKey:
         """Returns the newest key that this node knows. It needs no quorum."""
-        for record in self._records.known(self._meta.view):
+        for record in self._records.read_local(self._meta.view):
             if self._key is None or record.revision > self._key.revision:
                 self._key = self._opened(record)
         if self._key is None:
-            raise unavailable(exists=False)
+            raise unavailable_error(exists=False)
         return self._key
 
-    async def fresh(self) -> SigningKey:
+    async def fetch_current(self) -> SigningKey:
         """Reads the current key from the control group's quorum."""
         self._key = self._opened(await self._find())
         return self._key
 
     async def rotate(self) -> None:
-        """Replaces the key with a new one. Call `bound` next. Raises Conflict or InvalidArgument."""
+        """Replaces the key with a new one. Call `record_last_root` next. Raises Conflict or InvalidArgument."""
         if self._meta.version(CONTROL_GROUP) < RENEWAL_VERSION:
-            raise too_early("rotating the audit log key", RENEWAL_VERSION)
+            raise version_needed_error("rotating the audit log key", RENEWAL_VERSION)
         record = await self._find()
         old = self._opened(record)
         if len(old.former) >= FORMER_KEYS_MAX:
@@ -92,7 +92,7 @@ class Keys:
         secret = Ed25519PrivateKey.generate().private_bytes_raw() + old.tag_secret
         await self._records.put(NAME, replace(record.value, former=former), expected=record.revision, secret=secret)
 
-    async def bound(self, seen: SigningKey, roots: int) -> None:
+    async def record_last_root(self, seen: SigningKey, roots: int) -> None:
         """Records the last root that former keys may have signed.
 
         `roots` is the audit log's number of roots, and must be read after `seen`.
@@ -100,11 +100,11 @@ class Keys:
         record = await self._find()
         former = tuple(replace(key, last_root=roots) if key.last_root is None else key for key in seen.former)
         await self._records.put(NAME, replace(record.value, former=former), expected=seen.revision)
-        await self.fresh()
+        await self.fetch_current()
 
     async def _find(self) -> Kept[BootstrapState]:
         if (record := await self._records.find(NAME)) is None:
-            raise unavailable(exists=False)
+            raise unavailable_error(exists=False)
         return record
 
     def _opened(self, kept: Kept[BootstrapState]) -> SigningKey:
@@ -144,35 +144,37 @@ class RootSigner:
         return (self._due_ms - self._clock.unix_ms()) / 1000 if self.leads() else UNTIL_CHANGE
 
     async def work(self) -> Progress:
-        if self.leads() and any(key.last_root is None for key in self._keys.known().former):
-            await self.bound_former_keys()
+        if self.leads() and any(key.last_root is None for key in self._keys.cached_key().former):
+            await self.finish_rotation()
         position, now_ms = self._meta.position(AUDIT_GROUP), self._clock.unix_ms()
         if not self.leads() or (position == self._seen and now_ms < self._due_ms):
             return Progress.IDLE
         head = await self._replicas.head()
         due_ms = (stamp_ms(head.stamp) // HOUR_MS + 1) * HOUR_MS if head.last > head.cut else math.inf
-        await (self.cover(head) if now_ms >= due_ms else self._sign(head))
+        await (self.sign_through(head) if now_ms >= due_ms else self._sign(head))
         self._seen, self._due_ms = position, due_ms
         return Progress.IDLE
 
-    async def cover(self, head: TrailHead) -> None:
+    async def sign_through(self, head: TrailHead) -> None:
         """Covers all records up to this head with signed roots. Any node may call it, also concurrently."""
         if head.last > head.cut:
             await self._replicas.propose(CutRoot(through=head.last))
             head = await self._replicas.head()
         await self._sign(head)
 
-    async def bound_former_keys(self) -> None:
+    async def finish_rotation(self) -> None:
         """Finishes a key rotation, even if the node that began it has crashed."""
-        key = await self._keys.fresh()
+        key = await self._keys.fetch_current()
         if any(former.last_root is None for former in key.former):
-            await self._keys.bound(key, (await self._replicas.head(fresh=True)).roots)
+            await self._keys.record_last_root(key, (await self._replicas.head(fresh=True)).roots)
 
     async def _sign(self, head: TrailHead) -> None:
         """Signs what two replicas agree on, so that one edited disk does not get a signature."""
         for number in range(head.signed + 1, head.roots + 1):
             question = ListRoots(index_min=head.index, first=number, last=number)
-            answer = await self._replicas.agreed(question, lambda reply: tuple(listed.digest for listed in reply.roots))
+            answer = await self._replicas.query_confirmed(
+                question, lambda reply: tuple(listed.digest for listed in reply.roots)
+            )
             for root in answer.roots:
-                signature = (await self._keys.fresh()).private.sign(root.message)
+                signature = (await self._keys.fetch_current()).private.sign(root.message)
                 await self._replicas.propose(SignRoot(number=number, digest=root.digest, signature=signature))

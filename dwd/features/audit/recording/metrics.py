@@ -65,7 +65,7 @@ _BEHIND = gauge(
 
 
 @contextmanager
-def exported(status: Callable[[], RecorderStatus]) -> Iterator[None]:
+def export_gauges(status: Callable[[], RecorderStatus]) -> Iterator[None]:
     """Exports the gauges during the block."""
     with ExitStack() as stack:
         stack.callback(_UNAVAILABLE.watch(lambda: float(status().stalled)))

@@ -29,7 +29,7 @@ QUIET_SECONDS = 10.0
 def shortages(meta: MetaClient, clock: Clock) -> dict[str, Shortage]:
     """Returns the space shortages of live voters by node name, from the local control group replica."""
     reported = {
-        record.name: record.value for record in Records(KIND, Shortage, meta=meta, clock=clock).known(meta.view)
+        record.name: record.value for record in Records(KIND, Shortage, meta=meta, clock=clock).read_local(meta.view)
     }
     nodes = meta.view.topology().nodes if reported else ()
     return {
@@ -70,7 +70,7 @@ class Quota:
         usage = Usage(used=size.used, free=free, total=total)
         local_limit, reason = check_usage(usage, QUOTA.of(topology)) if total else (Limit.NONE, "")
         self._limit = max(local_limit, limit_of(list(shortages(self._meta, self._clock).values())))
-        reported = {record.name: record.value for record in self._records.known(self._meta.view)}
+        reported = {record.name: record.value for record in self._records.read_local(self._meta.view)}
         name = hex_id(self._node)
         if local_limit and self._node in size.voters:
             shortage = Shortage(limit=int(local_limit), reason=reason, voters=len(size.voters))
@@ -87,5 +87,8 @@ class Quota:
         if (position := self._meta.position(AUDIT_GROUP)) != self._position:
             self._size = AuditLogSize()
             with suppress(Unavailable):
-                self._size, self._position = self._databases.readers(AUDIT_GROUP).inside(audit_log_size), position
+                self._size, self._position = (
+                    self._databases.readers(AUDIT_GROUP).run_in_transaction(audit_log_size),
+                    position,
+                )
         return self._size

@@ -15,7 +15,7 @@ from dwd.base.formats.audit.records import Record
 from dwd.base.formats.audit.roots import ROOT_PREFIX, Root
 from dwd.features.audit.recording.core.queries import MATCHED, FormerKey, Head, Page, Query
 from dwd.features.audit.recording.keys import Keys, RootSigner, SigningKey
-from dwd.features.audit.recording.replicas import Replicas, broken
+from dwd.features.audit.recording.replicas import Replicas, chain_broken_error
 from dwd.meta.core.audit.chunks import unpack_records
 from dwd.meta.core.audit.commands import ListRoots, SelectRecords, TrailHead, TrimTrail
 from dwd.meta.core.audit.read import SELECTED_MAX
@@ -53,7 +53,7 @@ class Reader:
                 "the query has an invalid time, cursor or limit",
                 hint="specify times in or after 1970",
             )
-        head = await self._replicas.furthest()
+        head = await self._replicas.longest_head()
         while True:
             question = _build_selection(query, head, cursor, limit)
             if question.last < question.first:
@@ -90,28 +90,28 @@ class Reader:
 
     async def root_now(self) -> Root | None:
         await self._flush()
-        await self._root_signer.cover(await self._replicas.head(fresh=True))
+        await self._root_signer.sign_through(await self._replicas.head(fresh=True))
         return await self.root_of((await self._replicas.head()).rooted)
 
     async def public_key(self) -> bytes:
-        return self._keys.known().public
+        return self._keys.cached_key().public
 
     def former_keys(self) -> tuple[FormerKey, ...]:
-        return self._keys.known().former
+        return self._keys.cached_key().former
 
     def tag_secret(self) -> bytes:
-        return self._keys.known().tag_secret
+        return self._keys.cached_key().tag_secret
 
     async def rotate_key(self) -> None:
         await self.root_now()  # without the trail's quorum nothing changes
         await self._keys.rotate()
         with suppress(Conflict):  # the leader's worker was quicker
-            await self._root_signer.bound_former_keys()
+            await self._root_signer.finish_rotation()
 
     async def sign(self, message: bytes) -> bytes:
         if message.startswith(ROOT_PREFIX):
             raise InvariantViolation("only the audit log signs roots")
-        return self._keys.known().private.sign(message)
+        return self._keys.cached_key().private.sign(message)
 
     async def trim(self, root: int) -> None:
         if not 1 <= root <= INTEGER_MAX:
@@ -124,7 +124,7 @@ class Reader:
 
     async def _read_confirmed_head(self) -> TrailHead:
         await self._flush()
-        head = await self._replicas.furthest(fresh=True)
+        head = await self._replicas.longest_head(fresh=True)
         with suppress(NotFound):  # the last record is trimmed, so a signed root names its hash
             if head.last:
                 return replace(head, hash=(await self._run(head, head.last, head.last))[0].hash)
@@ -138,20 +138,20 @@ class Reader:
         return page.records
 
     async def _report_corruption(self, why: str) -> Corrupt:
-        await self._replicas.doubt(why)
-        return broken(why)
+        await self._replicas.report_corruption(why)
+        return chain_broken_error(why)
 
     async def _select(self, question: SelectRecords) -> Page:
         brief = replace(question, digest_only=True)
-        selection = await self._replicas.agreed(question, attrgetter("digest", "cursor"), brief=brief)
+        selection = await self._replicas.query_confirmed(question, attrgetter("digest", "cursor"), brief=brief)
         return Page(records=unpack_records(selection.records), cursor=selection.cursor)
 
     async def _read_verified_roots(self, question: ListRoots) -> tuple[Root, ...]:
-        roots = (await self._replicas.agreed(question, attrgetter("roots"))).roots
-        vouched = await asyncio.to_thread(_verify_roots, self._keys.known(), roots)
+        roots = (await self._replicas.query_confirmed(question, attrgetter("roots"))).roots
+        vouched = await asyncio.to_thread(_verify_roots, self._keys.cached_key(), roots)
         if len(vouched) < len(roots):
             with suppress(Unavailable):  # this node may not have heard of a rotation yet
-                vouched = await asyncio.to_thread(_verify_roots, await self._keys.fresh(), roots)
+                vouched = await asyncio.to_thread(_verify_roots, await self._keys.fetch_current(), roots)
         if len(vouched) < len(roots):
             raise await self._report_corruption(f"root {roots[len(vouched)].number} has an invalid signature")
         return vouched
@@ -159,7 +159,7 @@ class Reader:
 
 def _verify_roots(key: SigningKey, roots: tuple[Root, ...]) -> tuple[Root, ...]:
     """Returns the roots before the first forged one."""
-    return tuple(filter(None, takewhile(bool, map(key.vouched, roots))))
+    return tuple(filter(None, takewhile(bool, map(key.verify_and_sign, roots))))
 
 
 def _build_selection(query: Query, head: TrailHead, cursor: int, limit: int) -> SelectRecords:

@@ -28,7 +28,7 @@ from dwd.features.audit.recording.core.backlog import (
     RecorderStatus,
     crash_note,
     lost_events,
-    unavailable,
+    unavailable_error,
 )
 from dwd.features.audit.recording.spool import Spool
 from dwd.meta.core.audit.commands import AppendActs
@@ -114,7 +114,7 @@ class Recorder:
     @asynccontextmanager
     async def running(self, on_fatal: Callable[[BaseException], None]) -> AsyncIterator[None]:
         """Recovers the spool, and sends events during the block. Raises whatever reading the spool raises."""
-        recovered = await asyncio.to_thread(self._spool.found, self._clock.unix_ms())
+        recovered = await asyncio.to_thread(self._spool.recover_batches, self._clock.unix_ms())
         self._backlog.adopt(recovered)
         self._on_disk.update(recovered)
         if await asyncio.to_thread(self._spool.was_running):
@@ -139,7 +139,7 @@ class Recorder:
 
     def note(self, event: AuditEvent | bytes) -> None:
         if self._add(event) is None:
-            self._backlog.lose()
+            self._backlog.count_lost_event()
             self._count_lost(1, "overflow")
 
     async def record(self, event: AuditEvent | bytes) -> None:
@@ -147,7 +147,7 @@ class Recorder:
             await self._wait_for(self._backlog.batches[0], UNAVAILABLE_SECONDS)
         batch = self._add(event)
         if batch is None:
-            raise unavailable("this node's spool is full")
+            raise unavailable_error("this node's spool is full")
         await self._wait_for(batch, RECORD_SECONDS)
 
     def available(self) -> bool:
@@ -197,7 +197,7 @@ class Recorder:
             self._wakeup.set()
         waiting.count += 1
         if not await waiting.wait(seconds):
-            raise unavailable(exists=self._meta.has_trail())
+            raise unavailable_error(exists=self._meta.has_trail())
 
     async def _keep_sending(self) -> None:
         batches = self._backlog.batches

@@ -22,7 +22,7 @@ from dwd.base.errors import Corrupt, DwError, NotFound
 from dwd.base.ids import AUDIT_GROUP, LogIndex, NodeId, hex_id
 from dwd.base.limits import CALL_SECONDS
 from dwd.features.audit.recording import metrics
-from dwd.features.audit.recording.core.backlog import unavailable
+from dwd.features.audit.recording.core.backlog import unavailable_error
 from dwd.meta.client import MetaClient
 from dwd.meta.core.audit.commands import GetTrailHead, TrailCommand, TrailHead
 from dwd.meta.core.control.rows import Liveness
@@ -66,7 +66,7 @@ class Replicas:
         """Returns the head of the nearest intact replica. Raises Unavailable, Corrupt."""
         return (await self._read_nearest_head(fresh=fresh))[1]
 
-    async def furthest(self, *, fresh: bool = False) -> TrailHead:
+    async def longest_head(self, *, fresh: bool = False) -> TrailHead:
         """Returns the longer of two replicas' heads, so that one whose end was cut off hides nothing."""
         nearest, head = await self._read_nearest_head(fresh=fresh)
         deadline = self._clock.monotonic() + ASK_SECONDS
@@ -78,7 +78,7 @@ class Replicas:
                     return second_head if second_head.last > head.last else head
         return head
 
-    async def agreed(
+    async def query_confirmed(
         self, question: StaleQuery[A], gist: Callable[[A], Hashable], *, brief: StaleQuery[A] | None = None
     ) -> A:
         """Returns a result whose `gist` (comparison key) is equal on two replicas.
@@ -110,7 +110,7 @@ class Replicas:
                 return answers[node]
         await self._report_if_corrupt(failures, differ=len(answers) > 1)
         if len(answers) > 1:
-            raise broken("no two replicas return the same result")
+            raise chain_broken_error("no two replicas return the same result")
         if not answers:
             raise _choose_error(failures)
         return next(iter(answers.values()))
@@ -121,7 +121,7 @@ class Replicas:
         self._index = max(self._index, receipt.index)
         return receipt
 
-    async def doubt(self, why: str) -> None:
+    async def report_corruption(self, why: str) -> None:
         """Reports suspected corruption, and requests that the replicas be scanned and compared."""
         metrics.CHAIN_BREAKS.add()
         if self._clock.monotonic() - self._suspected_at < SUSPECT_SECONDS:
@@ -133,7 +133,7 @@ class Replicas:
 
     async def _read_nearest_head(self, *, fresh: bool) -> tuple[NodeId, TrailHead]:
         if not self._meta.has_trail():
-            raise unavailable(exists=False)
+            raise unavailable_error(exists=False)
         floor, deadline = self._index, self._clock.monotonic() + CALL_SECONDS
         failures: dict[NodeId, DwError] = {}
         for node in self._list_candidates():
@@ -157,7 +157,7 @@ class Replicas:
             f"on node {hex_id(node)}, {error.message}" for node, error in failures.items() if isinstance(error, Corrupt)
         ]
         if wrong or differ:
-            await self.doubt(wrong[0] if wrong else "replicas returned different results")
+            await self.report_corruption(wrong[0] if wrong else "replicas returned different results")
 
     async def _ask(self, node: NodeId, question: StaleQuery[A], deadline: float) -> A:
         until = min(deadline, self._clock.monotonic() + ASK_SECONDS)
@@ -181,7 +181,7 @@ class Replicas:
         yield from (row.node for row in rows if row.liveness is Liveness.UP and row.node not in known)
 
 
-def broken(why: str) -> Corrupt:
+def chain_broken_error(why: str) -> Corrupt:
     hint = "the replicas are being compared; run `dwctl status` to see whether one can be repaired"
     return Corrupt("audit.chain_broken", f"the audit log cannot be trusted: {why}", hint=hint)
 
@@ -191,4 +191,4 @@ def _choose_error(failures: dict[NodeId, DwError]) -> DwError:
         if isinstance(error, NotFound):
             return error
     damaged = [error for error in failures.values() if isinstance(error, Corrupt)]
-    return broken(damaged[0].message) if damaged else unavailable()
+    return chain_broken_error(damaged[0].message) if damaged else unavailable_error()

@@ -37,7 +37,7 @@ class Spool:
     def __init__(self, files: Files, directory: Path) -> None:
         self._files, self._directory = files, SpoolDirectory(files, directory)
 
-    def found(self, now_ms: int) -> list[Batch]:
+    def recover_batches(self, now_ms: int) -> list[Batch]:
         """Returns the batches on disk without their events, in the order in which they have to be sent."""
         names = self._directory.recover(_NAME, keep=_RUNNING)
         batches = [self._read_header(int(name[1], 16), int(name[2]), now_ms) for name in names]

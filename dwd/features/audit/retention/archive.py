@@ -85,16 +85,16 @@ class Archive:
 
     def state(self) -> ArchiveState:
         """Returns the local copy of the state, without waking the control group."""
-        return next((record.value for record in self._records.known(self._meta.view)), ArchiveState())
+        return next((record.value for record in self._records.read_local(self._meta.view)), ArchiveState())
 
     async def current(self) -> ArchiveState:
         """Returns the state as it is now."""
         record = await self._records.find(_NAME)
         return record.value if record else ArchiveState()
 
-    def is_kept(self, entry: ObjectInfo) -> bool:
+    def is_protected(self, entry: ObjectInfo) -> bool:
         """Returns whether a legal hold or the bucket's data class keeps the object beyond its retention."""
-        return entry.lock.hold or self._meta.view.classification(entry.bucket).keeps
+        return entry.lock.hold or self._meta.view.classification(entry.bucket).has_retention_or_hold
 
     def years(self) -> int:
         """Returns the retention. Lowering the setting outside the API does not shorten it."""
@@ -112,7 +112,7 @@ class Archive:
             await self._create_bucket(bucket)
         return record
 
-    async def note_sealed(self, before: ArchiveState, last: int) -> int:
+    async def record_archived(self, before: ArchiveState, last: int) -> int:
         """Notes that a segment ends at this record. Returns the last archived record: another node may be ahead."""
 
         def advance(old: ArchiveState | None) -> ArchiveState:
@@ -121,7 +121,7 @@ class Archive:
 
         return (await self._records.update(_NAME, advance)).sealed
 
-    async def branch(self, kept: Kept[ArchiveState], first: int, recoveries: int) -> None:
+    async def start_new_folder(self, kept: Kept[ArchiveState], first: int, recoveries: int) -> None:
         """Starts a new folder for the records from `first` on. Raises Conflict if the state has changed."""
         old, branch = kept.value, Branch(name=f"{self._meta.random_id():016x}", first=first)
         new = replace(old, sealed=first - 1, expired=min(old.expired, first - 1), recoveries=recoveries)

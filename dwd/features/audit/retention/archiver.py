@@ -23,7 +23,7 @@ from dwd.features.audit.recording.core.queries import Head
 from dwd.features.audit.recording.ports import AuditLog, AuditReader
 from dwd.features.audit.retention import segments
 from dwd.features.audit.retention.archive import Archive, ArchiveState
-from dwd.features.audit.retention.exports import Pages, signed
+from dwd.features.audit.retention.exports import Pages, export_signed
 from dwd.features.audit.retention.full_log import FullLog
 from dwd.features.audit.retention.settings import HOT_PERIOD, SEAL_AFTER
 from dwd.meta.view import ControlView
@@ -68,7 +68,7 @@ class Archiver:
         elif state.bucket and self._reconciler.is_due(state):
             await self._reconciler.step()
         elif await self._is_due(head, state.sealed):
-            await self.seal(head.rooted)
+            await self.archive_segment(head.rooted)
         elif root := await self._find_trimmable_root(head, state.sealed):
             await self._require_sealed(root)
             await self._reader.trim(root.number)
@@ -76,7 +76,7 @@ class Archiver:
             return Progress.IDLE
         return Progress.BUSY
 
-    async def seal(self, through: int) -> int:
+    async def archive_segment(self, through: int) -> int:
         """Archives the next segment, up to `through` at most, on any node. Returns the last archived record."""
         while self._reconciler.is_due(state := (await self._archive.open()).value):
             await self._reconciler.step()
@@ -85,12 +85,14 @@ class Archiver:
         records = await self._next_records(state.sealed + 1, through)
         first, last = records[0].sequence, records[-1].sequence
         key = await self._reader.public_key()
-        content = b"".join([piece.data async for piece in signed(self._history, _yield_as_page(records), first, last)])
+        content = b"".join(
+            [piece.data async for piece in export_signed(self._history, _yield_as_page(records), first, last)]
+        )
         if key != await self._reader.public_key():  # no one key would verify it
             return state.sealed
         segment = await segments.store(self._archive, state, records, content)
         await segments.records_of(self._archive, segment, self._reader)
-        return await self._archive.note_sealed(state, last)
+        return await self._archive.record_archived(state, last)
 
     def _stores_nothing(self) -> bool:
         return self._view.topology_or_none() is None or bool(
@@ -167,7 +169,7 @@ class Expiry:
         needed = root.first if root else head.first  # trimming reads all records of a root once more
         for folder in segments.folders(state):
             oldest = await segments.oldest_in(self._archive, folder)
-            if oldest is None or not self._has_expired(oldest, state) or self._archive.is_kept(oldest.entry):
+            if oldest is None or not self._has_expired(oldest, state) or self._archive.is_protected(oldest.entry):
                 continue
             replaced, last = oldest.first > folder.last, min(oldest.last, folder.last)
             if replaced or folder.first > folder.last:
@@ -239,7 +241,7 @@ class Reconciler:
                 return
         if first <= sealed:
             await self._record_loss(record.value.bucket, first, sealed)
-        await self._archive.branch(record, first, recoveries)
+        await self._archive.start_new_folder(record, first, recoveries)
 
     async def _compare(self, first: int, last: int) -> tuple[int, bool]:
         """Returns how many records of a segment match the log, and whether all do."""

@@ -21,7 +21,7 @@ from dwd.base.work import collect
 from dwd.features.audit.recording.core.queries import MATCHED, Head, Query
 from dwd.features.audit.retention.full_log import FullLog
 from dwd.features.audit.retention.segments import PIECE_RECORDS
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 Pages = AsyncGenerator[Sequence[Record], None]
 """No page is empty."""
@@ -61,7 +61,7 @@ async def export(history: FullLog, query: Query, form: Form = Form.JSONL) -> Asy
             last = max(last, root.last) if root else last
     pages = history.pages(first, last) if whole else _select_pages(history, query, first, last)
     if form is Form.JSONL:
-        pieces = signed(history, pages, first, last, selection)
+        pieces = export_signed(history, pages, first, last, selection)
     else:
         pieces = _export_unsigned(pages, form, first, last)
     async with aclosing(pages), aclosing(pieces):
@@ -69,7 +69,7 @@ async def export(history: FullLog, query: Query, form: Form = Form.JSONL) -> Asy
             yield replace(piece, stale=stale)
 
 
-async def signed(
+async def export_signed(
     history: FullLog, pages: Pages, first: int, last: int, selection: str = ""
 ) -> AsyncGenerator[Piece, None]:
     """Yields the JSON Lines of these pages. Unless they are a selection, each root follows its last record."""
@@ -104,7 +104,7 @@ async def _export_unsigned(pages: Pages, form: Form, first: int, last: int) -> A
 
 
 async def _build_piece(text_lines: Iterator[str], page: Sequence[Record], first: int, last: int) -> Piece:
-    data = "".join(await in_turns(collect(text_lines, PIECE_RECORDS))).encode()
+    data = "".join(await run_in_steps(collect(text_lines, PIECE_RECORDS))).encode()
     return Piece(data=data, records=len(page), done=page[-1].sequence - first + 1, total=last - first + 1)
 
 

@@ -18,8 +18,8 @@ from dwd.base.work import collect
 from dwd.features.audit.recording.core.queries import Head, Page, Query
 from dwd.features.audit.recording.ports import AuditReader
 from dwd.features.audit.retention.archive import Archive
-from dwd.features.audit.retention.segments import PIECE_RECORDS, Segment, listed, records_of
-from dwd.runtime.turns import in_turns
+from dwd.features.audit.retention.segments import PIECE_RECORDS, Segment, list_segments, records_of
+from dwd.runtime.turns import run_in_steps
 
 PAGE_RECORDS = 1_000
 SEARCH_SECONDS = 2.0
@@ -46,7 +46,7 @@ class FullLog:
         """Returns the oldest record that is kept. Segments before it were deleted after their retention."""
         first = (await self.reader.head()).first
         if first > 1:
-            async with aclosing(listed(self._archive, 1)) as segments:
+            async with aclosing(list_segments(self._archive, 1)) as segments:
                 oldest = await anext(segments, None)
             first = min(first, oldest.first) if oldest else first
         unexplained = first > 1 and first - 1 > (await self._archive.current()).expired
@@ -108,7 +108,7 @@ class FullLog:
             segment = fitting[-1] if query.newest_first else fitting[0]
             first, last = max(first, segment.first), min(last, segment.last)
             tested = ((record, query.selects(record.act)) for record in await self._open(segment, first, last))
-            matches = [record for record, selected in await in_turns(collect(tested, PIECE_RECORDS)) if selected]
+            matches = [record for record, selected in await run_in_steps(collect(tested, PIECE_RECORDS)) if selected]
         if query.newest_first:
             matches.reverse()
         following = (first - 1 if first > oldest else 0) if query.newest_first else last + 1
@@ -118,7 +118,7 @@ class FullLog:
 
     async def _list_segments(self, first: int, last: int) -> AsyncGenerator[Segment, None]:
         """Yields segments that together hold all these records."""
-        async with aclosing(listed(self._archive, first)) as segments:
+        async with aclosing(list_segments(self._archive, first)) as segments:
             while first <= last:
                 segment = await anext(segments, None)
                 if segment is None or segment.first > first:

@@ -16,7 +16,7 @@ from dwd.base.formats.audit.roots import Root
 from dwd.base.work import Work
 from dwd.features.audit.retention.full_log import FullLog
 from dwd.features.audit.retention.segments import PIECE_RECORDS
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 
 async def prove(history: FullLog, sequence: int) -> bytes:
@@ -31,7 +31,7 @@ async def prove(history: FullLog, sequence: int) -> bytes:
     async with aclosing(history.pages(root.first, root.last)) as pages:
         async for page in pages:
             matches += (record for record in page if record.sequence == sequence)
-            await in_turns(_add_to_trees(trees.items(), page))
+            await run_in_steps(_add_to_trees(trees.items(), page))
     return proof_lines(matches[0], (tree.root() for tree in trees.values()), root).encode()
 
 

@@ -25,9 +25,9 @@ from dwd.features.audit.recording.core.queries import Query
 from dwd.features.audit.recording.ports import AuditReader
 from dwd.features.audit.retention.archive import Archive, ArchiveState
 from dwd.meta.core.tx import INTEGER_MAX
-from dwd.meta.records import numbered
+from dwd.meta.records import zero_padded_name
 from dwd.objects.values import ObjectInfo
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 SEGMENT_RECORDS_MAX = 4_096
 SEGMENT_BYTES_MAX = MIB
@@ -73,20 +73,22 @@ def folders(state: ArchiveState) -> list[Folder]:
 
 async def store(archive: Archive, state: ArchiveState, records: Sequence[Record], content: bytes) -> Segment:
     """Stores the export of these records."""
-    times = await in_turns(collect((split_event(record.body)[0] for record in records), PIECE_RECORDS))
+    times = await run_in_steps(collect((split_event(record.body)[0] for record in records), PIECE_RECORDS))
     prefix = folders(state)[-1].prefix
-    stem = f"{prefix}{numbered(records[-1].sequence)}-{records[0].sequence}-{min(times)}-{max(times)}"
+    stem = f"{prefix}{zero_padded_name(records[-1].sequence)}-{records[0].sequence}-{min(times)}-{max(times)}"
     return _parse_segment(await archive.put(state, stem, "jsonl", content))
 
 
-async def listed(archive: Archive, sequence: int) -> AsyncGenerator[Segment, None]:
+async def list_segments(archive: Archive, sequence: int) -> AsyncGenerator[Segment, None]:
     """Yields the segments that end at or after this record. Some overlap if two nodes archived concurrently."""
     state = await archive.current()
     sequence = max(sequence, state.expired + 1)
     for folder in folders(state):
         if max(sequence, folder.first) > folder.last:
             continue
-        async with aclosing(archive.entries(folder.prefix, after=folder.prefix + numbered(sequence))) as entries:
+        async with aclosing(
+            archive.entries(folder.prefix, after=folder.prefix + zero_padded_name(sequence))
+        ) as entries:
             async for entry in entries:
                 if (segment := _parse_segment(entry)).first <= folder.last:
                     yield replace(segment, last=min(segment.last, folder.last))
@@ -110,7 +112,7 @@ async def records_of(archive: Archive, segment: Segment, reader: AuditReader) ->
     faults: list[Broken] = []
     for key in (*former, await reader.public_key()):
         try:
-            return await in_turns(_verify_content(content, key))
+            return await run_in_steps(_verify_content(content, key))
         except Broken as broken:
             faults.append(broken)
             if broken.fault is not Fault.SIGNATURE_INVALID:

@@ -7,7 +7,7 @@ from dwd.base.settings.kinds import Duration, OrWord, Size, Whole
 from dwd.base.units import DAY_SECONDS, MIB, TIB
 from dwd.base.validation.fields import Refusal, TextField, declare
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
-from dwd.base.validation.rules import form, length
+from dwd.base.validation.rules import length, pattern_rule
 
 YEARS_MIN = 6
 
@@ -61,7 +61,10 @@ ANCHOR_NAME = declare(
     TextField(
         name="audit.anchor",
         about="The name of an audit log anchor.",
-        rules=(length(1, NAME_CHARACTERS_MAX), form("a-z, 0-9 and dash, starting with a letter", r"[a-z][a-z0-9-]*")),
+        rules=(
+            length(1, NAME_CHARACTERS_MAX),
+            pattern_rule("a-z, 0-9 and dash, starting with a letter", r"[a-z][a-z0-9-]*"),
+        ),
         refusal=Refusal(code="audit.anchor_name"),
     )
 )

@@ -26,9 +26,9 @@ from dwd.base.version import VERSION
 from dwd.features.audit.siem.core import elastic, splunk, syslog
 from dwd.features.audit.siem.core.sinks import OVER_SYSLOG, Receipt, Sink, SinkKind
 from dwd.features.audit.siem.core.syslog import MESSAGE_BYTES_DEFAULT
-from dwd.meta.core.command_versions import too_early
+from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.view import ControlView
-from dwd.net.http.egress import DIAL_SECONDS, EgressPolicy, connected, failure_of, posted
+from dwd.net.http.egress import DIAL_SECONDS, EgressPolicy, connect_permitted, describe_http_failure, posted
 from dwd.net.http.http import acknowledged_bytes
 from dwd.net.http.tls import load_pair, new_client_context
 
@@ -45,7 +45,7 @@ def cluster_name(view: ControlView) -> str:
     return cluster.name if cluster else ""
 
 
-def reach_of(sink: Sink) -> EgressPolicy:
+def egress_policy_of(sink: Sink) -> EgressPolicy:
     return EgressPolicy(networks=tuple(map(ip_network, sink.networks)), public=not sink.endpoint.startswith("http://"))
 
 
@@ -53,21 +53,21 @@ async def deliver(
     sink: Sink, secret: str, records: Sequence[Record], cluster: str, *, seconds: float = SEND_SECONDS
 ) -> Receipt:
     """Sends the records, labeled with the cluster's name. Failures are returned in the receipt, not raised."""
-    reach = reach_of(sink)
+    reach = egress_policy_of(sink)
     try:
         if sink.kind not in OVER_SYSLOG:
             return await _post(sink, secret, records, cluster, reach, seconds)
         async with asyncio.timeout(seconds):
             url = urlsplit(sink.endpoint)
             context = await asyncio.to_thread(client_context, sink.authority, secret)
-            with await connected(url.hostname or "", url.port or 0, reach) as connection:
-                await send_all(connection, context, url.hostname or "", syslog.frames(sink, records, cluster))
+            with await connect_permitted(url.hostname or "", url.port or 0, reach) as connection:
+                await send_all(connection, context, url.hostname or "", syslog.encode_frames(sink, records, cluster))
     except PermissionDenied as error:
         return Receipt(taken=0, failure=f"{error.message}; pass --allow-network to allow it")
     except DwError as error:
         return Receipt(taken=0, failure=error.message)
     except (OSError, ValueError) as error:
-        return Receipt(taken=0, failure=failure_of(error, seconds))
+        return Receipt(taken=0, failure=describe_http_failure(error, seconds))
     return Receipt(taken=len(records))
 
 
@@ -141,7 +141,7 @@ def _try_handshake(tls: ssl.SSLObject) -> bool:
     return True
 
 
-async def with_port(sink: Sink, vendor_port: int, old: Sink | None) -> Sink:
+async def choose_port(sink: Sink, vendor_port: int, old: Sink | None) -> Sink:
     """Returns the sink with its vendor's port, unless only its current port is open. A replaced sink keeps its port."""
     moved = replace(sink, endpoint=f"{sink.endpoint.rpartition(':')[0]}:{vendor_port}")
     if old and old.endpoint in {sink.endpoint, moved.endpoint}:
@@ -157,7 +157,7 @@ def with_message_size(sink: Sink, old: Sink | None, *, is_given: bool, active_ve
     """
     if active_version < MESSAGE_SIZE_VERSION:
         if sink.message_bytes_max:
-            raise too_early("setting a message size", MESSAGE_SIZE_VERSION)
+            raise version_needed_error("setting a message size", MESSAGE_SIZE_VERSION)
         return sink
     if is_given or sink.kind not in OVER_SYSLOG:
         return sink
@@ -169,7 +169,7 @@ async def _is_open(sink: Sink) -> bool:
     url = urlsplit(sink.endpoint)
     try:
         async with asyncio.timeout(PROBE_SECONDS):
-            (await connected(url.hostname or "", url.port or 0, reach_of(sink))).close()
+            (await connect_permitted(url.hostname or "", url.port or 0, egress_policy_of(sink))).close()
     except (DwError, OSError):
         return False
     return True

@@ -28,7 +28,7 @@ from dwd.base.units import HOUR_MS, KIB
 from dwd.features.audit.recording.core.queries import Head
 from dwd.features.audit.recording.metrics import SIEM_EVENTS
 from dwd.features.audit.recording.ports import AuditLog, AuditReader
-from dwd.features.audit.siem.core.events import shortened
+from dwd.features.audit.siem.core.events import shorten_record
 from dwd.features.audit.siem.core.sinks import Cursor, Receipt, Sink
 from dwd.features.audit.siem.store import SinkStore
 from dwd.meta.records import Kept
@@ -76,7 +76,7 @@ class SiemExporter:
 
     async def work(self) -> Progress:
         self._worked_ms = self._clock.unix_ms()
-        sinks = {entry.name: entry for entry in self._store.known()} if self._outbox.leads() else {}
+        sinks = {entry.name: entry for entry in self._store.list_cached()} if self._outbox.leads() else {}
         for name, route in list(self._routes.items()):
             if name not in sinks or not _is_same(sinks[name].value, route.kept.value):
                 self._routes.pop(name).cancel()
@@ -95,7 +95,7 @@ class SiemExporter:
         now_ms = self._clock.unix_ms()
         since = {name: route.waiting_since_ms for name, route in self._routes.items()}
         if now_ms - self._worked_ms > PAUSED_MS:
-            sinks = self._store.known() if self._outbox.leads() else ()
+            sinks = self._store.list_cached() if self._outbox.leads() else ()
             since = {kept.name: since.get(kept.name) or self._worked_ms for kept in sinks}
         for name, since_ms in since.items():
             yield max(0, now_ms - (since_ms or now_ms)) / 1000, {"sink": name}
@@ -121,10 +121,13 @@ class SiemExporter:
         if not records:
             route.cursor = route.cursor.without_failure()
             return False
-        wanted, secret = [record for record in records if sink.takes(record.act)], self._store.secret(route.kept)
+        wanted, secret = (
+            [record for record in records if sink.accepts_event(record.act)],
+            self._store.secret(route.kept),
+        )
         receipt, form = await self._send(sink, secret, wanted) if wanted else Receipt(taken=0), "whole"
         if receipt.blames_event and len(wanted) == 1:
-            receipt, form = await self._send(sink, secret, [shortened(wanted[0])]), "shortened"
+            receipt, form = await self._send(sink, secret, [shorten_record(wanted[0])]), "shortened"
         SIEM_EVENTS.add(receipt.taken, sink=sink.name, form=form)
         if not receipt.failure:
             last, route.pause_seconds = records[-1], 0.0

@@ -14,7 +14,7 @@ from dwd.net.keys.keyring import Keyring
 
 KIND = "siem.sink"
 SINKS_MAX = 8
-"""All sinks together fit the one page that `known` reads."""
+"""All sinks together fit the one page that `list_cached` reads."""
 
 
 class SinkStore:
@@ -24,9 +24,9 @@ class SinkStore:
         self._view = meta.view
         self._records = Records(KIND, Sink, meta=meta, clock=clock, ring=ring)
 
-    def known(self) -> tuple[Kept[Sink], ...]:
+    def list_cached(self) -> tuple[Kept[Sink], ...]:
         """Returns the sinks from this node's copy of the control state."""
-        return self._records.known(self._view)
+        return self._records.read_local(self._view)
 
     async def all(self) -> list[Sink]:
         return [kept.value async for kept in self._records.each()]

@@ -117,7 +117,7 @@ async def _describe_policy(dr: DrContext, name: str, policy: Policy) -> pb.Backu
         last_backup=f"b{last.backup}" if last else "",
         last_backup_unix_ms=stamp_ms(last.cut) if last else 0,
         next_unix_ms=status.schedule.due_unix_ms if status.schedule else 0,
-        running_job=job_name(job.job) if job and not job.over else "",
+        running_job=job_name(job.job) if job and not job.is_finished else "",
         rpo_seconds=status.rpo_seconds,
         recoverable_until_unix_ms=status.recoverable_unix_ms,
         held_bytes=status.held_bytes,

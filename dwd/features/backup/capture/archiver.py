@@ -30,10 +30,10 @@ from dwd.features.backup.capture.policy_cursors import (
     is_current,
     is_outdated,
     live_runs,
-    loss_among,
     policy_cursors,
     shards_of,
     streams_of,
+    summarize_loss,
     update_cursor,
 )
 from dwd.features.backup.capture.scope_watcher import ScopeWatcher
@@ -41,7 +41,7 @@ from dwd.features.backup.capture.target_faults import is_blocked, start_prune
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Policy, policies
 from dwd.features.backup.catalogue.lookup import open_named
-from dwd.features.backup.catalogue.withdrawal import settle
+from dwd.features.backup.catalogue.withdrawal import finish_pending_prune
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import SavedChange
 from dwd.features.backup.core.saved_control import SavedControl
@@ -199,7 +199,7 @@ class Shipper:
         since = min((row.since for row in rows.values()), default=last_backup)
         if not is_current(self._dr, self._policy, self._track.source):
             reason = "the repository, scope or shard map changed"
-        elif not self._hold.is_whole(rows):
+        elif not self._hold.is_intact(rows):
             reason = "pending changes exceeded the policy's --hold-bytes"
         elif (
             not any(row.newest for row in rows.values())
@@ -229,9 +229,9 @@ class Shipper:
         async with repo_lock.repo_lease(dr, repo, f"{self._name}@{dr.node}") as lease:
             if self._opened is None or self._opened[0] != lease.generation or shipped is None:
                 self._opened = (lease.generation, await open_named(dr, repo))
-            await settle(dr, repo, self._opened[1])
+            await finish_pending_prune(dr, repo, self._opened[1])
             writer = await open_writer(self._opened[1], dr.cluster, refresh=False)
-            cut = await self._hold.cut()
+            cut = await self._hold.take_watermark()
             record = await policy_cursors(dr).find(self._name)
             if record is None or record.value.archive != self._track.archive:
                 return False  # the hold may serve a newer archive, which would lack what is trimmed here
@@ -281,13 +281,13 @@ class Shipper:
             changes += await copier.saved(batch)
             if self._dr.clock.monotonic() >= due and len(changes) < len(images):
                 reached = changes[-1].stamp
-        if loss := loss_among(change.after for change in changes if change.after):
+        if loss := summarize_loss(change.after for change in changes if change.after):
             # This raises if a later leader has shipped them, after which the keys of deleted buckets go.
             await self._hold.changes(shards, since, reached, 1)
         segment = Segment(
             policy=self._name, hold=self._track.archive, shard=stream, after=since, last=reached, watermark=reached
         )
-        await writer.ship(segment, changes, partial(repo_lock.announce, self._dr, self._policy.repo, lease))
+        await writer.ship(segment, changes, partial(repo_lock.protect_segment, self._dr, self._policy.repo, lease))
         if loss:
             await update_cursor(self._dr, self._name, segment.hold, lambda old: replace(old, loss=old.loss or loss))
         return reached

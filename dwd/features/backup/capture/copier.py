@@ -53,7 +53,7 @@ class Copier:
 
     async def saved(self, images: Sequence[VersionImage]) -> list[SavedChange]:
         """Returns a change for each image. Their blobs are durable after the writer's next flush."""
-        decrypted = [self._watcher.opened(image, image.content) if image.content else None for image in images]
+        decrypted = [self._watcher.decrypt_row(image, image.content) if image.content else None for image in images]
         readable = (image for image, row in zip(images, decrypted, strict=True) if row)
         copied = iter(await self._copy([placed for image in readable for placed in image.blocks]))
         changes = []
@@ -66,10 +66,10 @@ class Copier:
                     blocks = await self._copy_manifest_blocks(image, content.size)
                 whole = tuple(filter(None, blocks)) if all(blocks) else ()
                 after = SavedVersion(name=name, content=content, versioned=image.versioned, inline=inline, blocks=whole)
-                if after.unsaved:
+                if after.lacks_data:
                     _log.error("cannot read an object version for backup", bucket=name.bucket, key=name.key)
             changes.append(SavedChange(stamp=image.stamp, name=name, after=after))
-        await self._pace.spend(sum(len(image.inline or b"") for image in images))
+        await self._pace.throttle(sum(len(image.inline or b"") for image in images))
         return changes
 
     async def _copy_manifest_blocks(self, image: VersionImage, size: int) -> list[SavedBlock | None]:
@@ -102,7 +102,7 @@ class Copier:
         if not extents:
             return []
         saved = [_to_saved_block(placed, placed.content) for placed in extents]
-        lacking = await self._blobs.lacking([block.blob for block in saved])
+        lacking = await self._blobs.find_missing([block.blob for block in saved])
         unreadable: set[bytes] = set()
 
         async def copy(index: int) -> None:
@@ -115,10 +115,10 @@ class Copier:
                     unreadable.add(saved[index].blob)
                     return
                 saved[index] = _to_saved_block(placed, piece)
-                if not placed.length or await self._blobs.lacking([saved[index].blob]):
+                if not placed.length or await self._blobs.find_missing([saved[index].blob]):
                     await self._blobs.put(saved[index].blob, piece.data)
                 _COPIED.add(piece.length)
-                await self._pace.spend(piece.length)
+                await self._pace.throttle(piece.length)
 
         await for_each_concurrent(range(len(extents)), copy, at_once=BLOCKS_AT_ONCE)
         return [None if block.blob in unreadable else block for block in saved]
@@ -128,7 +128,7 @@ class Copier:
         while True:
             deadline, length = dr.deadline(READ_SECONDS), placed.content.length
             try:
-                async with dr.objects.budgets.reading.holding(length, deadline=deadline, line=__name__):
+                async with dr.objects.budgets.reading.hold(length, deadline=deadline, line=__name__):
                     piece = await read_extent(dr.objects, placed, deadline=deadline)
             except (Corrupt, Unavailable) as error:
                 sought, placed = placed, await self._refresh_location(placed)

@@ -26,7 +26,7 @@ def deleted_keys(dr: DrContext) -> DeletedKeys:
     return DeletedKeys(dr.meta, dr.clock, dr.ring)
 
 
-async def keep_key(dr: DrContext, row: BucketRow, deadline: float) -> None:
+async def retain_bucket_key(dr: DrContext, row: BucketRow, deadline: float) -> None:
     """Retains the bucket's key if it has unarchived changes. Raises Unavailable backup.deleted_keys.
 
     `dwd.meta.deletion` calls this as a finalizer.

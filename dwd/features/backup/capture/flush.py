@@ -23,7 +23,7 @@ async def force_flush(dr: DrContext, policy: str, track: PolicyCursor, stamp: St
     while True:
         hold, rows = await hold_of(dr, track)
         reached = min((row.since for row in rows.values()), default=Stamp(track.archive))
-        if reached >= stamp or not hold.is_whole(rows) or dr.clock.monotonic() >= deadline:
+        if reached >= stamp or not hold.is_intact(rows) or dr.clock.monotonic() >= deadline:
             return reached
         await asyncio.sleep(LOOK_SECONDS)
 

@@ -76,7 +76,7 @@ class Hold:
         await for_each_concurrent(self.shards if shards is None else shards, send_to_shard, at_once=SHARDS_AT_ONCE)
         return stamps
 
-    async def cut(self) -> Stamp:
+    async def take_watermark(self) -> Stamp:
         """Returns a stamp that separates all acknowledged writes from all future writes.
 
         Each shard has its own clock, so no-op commands are sent until every shard reaches the highest stamp.
@@ -105,7 +105,7 @@ class Hold:
         await for_each_concurrent(self.shards, read_shard, at_once=SHARDS_AT_ONCE)
         return by_shard
 
-    def is_whole(self, rows: dict[GroupId, HoldRow]) -> bool:
+    def is_intact(self, rows: dict[GroupId, HoldRow]) -> bool:
         """Returns whether these rows say that every shard still keeps the changes."""
         return len(rows) == len(self.shards) and not any(row.broken for row in rows.values())
 
@@ -139,7 +139,7 @@ class Hold:
         except Unavailable as error:
             if error.code == "meta.foreign_blocks":
                 rows = await self.rows()
-                if not self.is_whole(rows) or any(row.since > query.after for row in rows.values()):
+                if not self.is_intact(rows) or any(row.since > query.after for row in rows.values()):
                     raise history_lost(f"changelog hold {self.name} no longer retains all changes") from error
             raise
 

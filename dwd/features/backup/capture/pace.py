@@ -35,7 +35,7 @@ class Pace:
         self._rested_at = self._looked_at = dr.clock.monotonic()
         self._seen = self._count_activity()
 
-    async def spend(self, size: int) -> None:
+    async def throttle(self, size: int) -> None:
         """Accounts for `size` bytes of work, and waits until more may begin."""
         now = self._dr.clock.monotonic()
         if self._gives_way and now - self._looked_at >= LOOK_SECONDS:

@@ -17,7 +17,7 @@ from dwd.features.backup.core.saved import UNSAVED_NAMES_MAX, SavedVersion, Scop
 from dwd.meta.core.control.job_rows import JobArgument, JobRow
 from dwd.meta.core.shard.changelog.commands import HoldRow
 from dwd.meta.core.shard.changelog.schema import INHERITED_VERSION
-from dwd.meta.records import Records, numbered
+from dwd.meta.records import Records, zero_padded_name
 
 _log = structlog.get_logger("dwd.dr")
 
@@ -51,9 +51,9 @@ class Loss:
     """The first run that lacked exactly these versions."""
 
 
-def loss_among(versions: Iterable[SavedVersion]) -> Loss | None:
+def summarize_loss(versions: Iterable[SavedVersion]) -> Loss | None:
     """Summarizes the versions saved without their data, or returns None if there are none."""
-    if not (unsaved := [version for version in versions if version.unsaved]):
+    if not (unsaved := [version for version in versions if version.lacks_data]):
         return None
     names = ", ".join(str(version.name) for version in unsaved[:UNSAVED_NAMES_MAX])
     return Loss(since=min(version.content.modified for version in unsaved), names=names)
@@ -150,7 +150,7 @@ async def hold_of(dr: DrContext, track: PolicyCursor) -> tuple[Hold, dict[GroupI
         hold = Hold(dr, track.hold, shards_of(dr, track.source.scope))
         return hold, await hold.rows()
 
-    return await dr.meta.following(read_hold, deadline=dr.deadline())
+    return await dr.meta.retry_on_wrong_shard(read_hold, deadline=dr.deadline())
 
 
 def shards_of(dr: DrContext, scope: Scope) -> tuple[GroupId, ...]:
@@ -176,7 +176,7 @@ async def end_archive(dr: DrContext, policy: str, archive: int, since: Stamp, re
         return
     _log.warning("the archive has a gap until the next backup", policy=policy, reason=reason)
     gap = Gap(policy=policy, since=since, reason=reason)
-    await gaps(dr, record.value.source.repo).put(f"{policy}/{numbered(since)}", gap)
+    await gaps(dr, record.value.source.repo).put(f"{policy}/{zero_padded_name(since)}", gap)
     await update_cursor(dr, policy, archive, lambda old: replace(old, archive=0))
 
 

@@ -33,19 +33,19 @@ from dwd.features.backup.capture.policy_cursors import (
     is_outdated,
     is_recovered_since_base,
     live_runs,
-    loss_among,
     policy_cursors,
     shards_of,
     source_of,
+    summarize_loss,
 )
 from dwd.features.backup.capture.target_faults import is_blocked, start_prune
 from dwd.features.backup.capture.tree_builder import Cursor, TreeBuilder
 from dwd.features.backup.catalogue import repo_lock
-from dwd.features.backup.catalogue.entries import Policy, Run, runs, written
+from dwd.features.backup.catalogue.entries import Policy, Run, read_manifest_digests, runs
 from dwd.features.backup.catalogue.lookup import open_named
-from dwd.features.backup.catalogue.withdrawal import settle
+from dwd.features.backup.catalogue.withdrawal import finish_pending_prune
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.repository.archive import archive_ends, reach
+from dwd.features.backup.repository.archive import archive_ends, find_archive_end
 from dwd.features.backup.repository.chain import read_link
 from dwd.features.backup.repository.core import values
 from dwd.features.backup.repository.core.rows import decode_row
@@ -54,7 +54,7 @@ from dwd.features.backup.repository.targets.port import is_full
 from dwd.features.backup.repository.writer import Writer, open_writer
 from dwd.meta.core.shard.changelog.commands import HISTORY_LOST, ReleaseHold, SetHold, TrimHistory
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
-from dwd.meta.records import numbered
+from dwd.meta.records import zero_padded_name
 from dwd.runtime.concurrency import for_each_concurrent
 
 _log = structlog.get_logger("dwd.dr")
@@ -114,11 +114,11 @@ class RunKind:
         track = await self._cursors.update(name, lambda old: old or PolicyCursor(), fence=job.fence)
         if track.last is not None and track.last.job == job.id:
             return None
-        await repo_lock.enter(dr, policy.repo, job)
+        await repo_lock.acquire_shared(dr, policy.repo, job)
         repository = await open_named(dr, policy.repo)
-        await settle(dr, policy.repo, repository)
+        await finish_pending_prune(dr, policy.repo, repository)
         writer = await open_writer(repository, dr.cluster)
-        await repository.keep_reserve()
+        await repository.reserve_space()
         cursor = from_json(Cursor, job.cursor) if job.cursor else None
         if cursor is None or not is_current(dr, policy, cursor.source):
             cursor = await self._start_incremental(job, policy, track, writer.repository) or await self._start_base(
@@ -134,7 +134,7 @@ class RunKind:
                     raise
                 _log.warning("backup is restarting with a new base", policy=name, reason=error.message)
                 if cursor.archive and (previous := await _read_last_manifest(writer.repository, track)):
-                    covered, _ = await reach(writer.repository, previous)
+                    covered, _ = await find_archive_end(writer.repository, previous)
                     await end_archive(dr, name, cursor.archive, covered, error.message)
             cursor = await self._start_base(job, policy, cursor)
 
@@ -149,7 +149,9 @@ class RunKind:
             return
         await job.report(blocker=error.message, flush=True)  # saves the cursor whose files the prune will spare
         cursor = from_json(Cursor, job.cursor) if job.cursor else None
-        await repo_lock.leave(dr, repo, job, tuple(filter(None, (cursor.tree, cursor.control))) if cursor else ())
+        await repo_lock.release_shared(
+            dr, repo, job, tuple(filter(None, (cursor.tree, cursor.control))) if cursor else ()
+        )
         if track.pruned_for != job.id:
             await start_prune(dr, repo)
             await self._cursors.update(
@@ -242,7 +244,7 @@ class RunKind:
         return Cursor(
             source=source,
             hold=hold.name,
-            since=await hold.cut(),
+            since=await hold.take_watermark(),
             started_unix_ms=failed.started_unix_ms if failed else dr.clock.unix_ms(),
             bases=failed.bases + 1 if failed else 1,
         )
@@ -251,7 +253,7 @@ class RunKind:
         dr, name = self._dr, job.arguments["policy"]
         pace = Pace(dr, bytes_per_second=policy.bytes_per_second, gives_way=not policy.urgent)
         builder = TreeBuilder(dr, job, writer, pace, cursor)
-        cursor, control = await builder.gather()
+        cursor, control = await builder.build()
         if (record := await self._cursors.find(name)) and not record.value.blocked:  # repacking needs room first
             cursor = await builder.repack()
         if not is_current(dr, policy, cursor.source):
@@ -266,7 +268,7 @@ class RunKind:
             cut=cursor.cut,
             positions=dict.fromkeys(builder.streams, cursor.cut),
             control=control,
-            newest=max(await written(dr, policy.repo), default=0),
+            newest=max(await read_manifest_digests(dr, policy.repo), default=0),
             automatic=job.arguments.get("automatic") == "true",
             archived=archive_ends(await repo_lock.archive_stamps(dr, policy.repo), name),
         )
@@ -280,7 +282,7 @@ class RunKind:
             ended_unix_ms=dr.clock.unix_ms(),
             added_bytes=cursor.added_bytes,
         )
-        await runs(dr, policy.repo).put(numbered(run.backup), run, fence=job.fence)
+        await runs(dr, policy.repo).put(zero_padded_name(run.backup), run, fence=job.fence)
         loss, record = await _find_loss(writer.repository, manifest, job.id), await self._cursors.find(name)
         if record is not None and record.value.loss == loss:
             loss = record.value.loss
@@ -332,7 +334,7 @@ async def _find_loss(repository: Repository, manifest: values.Manifest, job: Job
     if not manifest.unsaved:
         return None
     page = next(page for page in (await repository.tree(manifest.tree)).pages if page.unsaved)
-    loss = await asyncio.to_thread(loss_among, starmap(decode_row, await repository.rows(page.path)))
+    loss = await asyncio.to_thread(summarize_loss, starmap(decode_row, await repository.rows(page.path)))
     return loss and replace(loss, versions=manifest.unsaved, found_by=job)
 
 
@@ -341,7 +343,7 @@ async def _read_last_manifest(repository: Repository, track: PolicyCursor) -> va
     if track.last is None:
         return None
     try:
-        link, digest = await read_link(repository, values.numbered("manifests", track.last.backup))
+        link, digest = await read_link(repository, values.numbered_path("manifests", track.last.backup))
     except Corrupt:
         return None
     return link if isinstance(link, values.Manifest) and digest == track.last.digest.hex() else None

@@ -16,8 +16,8 @@ from dwd.meta.core.control.rows import BucketRow, NamedKeyRow, Standing
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard.changelog.commands import VersionImage
 from dwd.meta.core.shard.replication.rows import Content
-from dwd.objects.at_rest import ObjectKeys, owner_of
-from dwd.regions.replication.payload_codec import bare_content
+from dwd.objects.at_rest import ObjectKeys, encryption_context
+from dwd.regions.replication.payload_codec import unwrap_content_key
 from dwd.runtime.concurrency import for_each_concurrent
 
 KEYS_AT_ONCE = 32
@@ -78,7 +78,7 @@ class ScopeWatcher:
         row = self._dr.meta.view.named_key(name)
         return row and replace(row, standing=Standing.ENABLED)
 
-    def opened(self, image: VersionImage, content: Content) -> tuple[Content, bytes | None] | None:
+    def decrypt_row(self, image: VersionImage, content: Content) -> tuple[Content, bytes | None] | None:
         """Removes the cluster's encryption from the data key and the inline bytes.
 
         Returns None if the row is damaged. Raises Conflict HISTORY_LOST for a change whose bucket left no key, so that
@@ -87,9 +87,9 @@ class ScopeWatcher:
         deleted_rows = self._deleted_keys.rows(image.bucket, image.stamp) if image.stamp else ()
         for row in chain(deleted_rows, self._rows.get(image.bucket, {}).values()):
             try:
-                owner = owner_of(row.name, image.key)
+                owner = encryption_context(row.name, image.key)
                 inline = image.inline and self._keys.bucket(row).inline.open(image.inline, context=owner)
-                return bare_content(self._keys, row, image.key, content), inline
+                return unwrap_content_key(self._keys, row, image.key, content), inline
             except (Corrupt, NotFound, VersionRefused):  # it may belong to another bucket of that name
                 continue
         # A scanned row has no stamp. If its bucket was replaced during the scan, the history has the row again.

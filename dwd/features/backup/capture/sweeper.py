@@ -65,7 +65,7 @@ class HoldSweeper:
         """
         name, made_by = hold_origin(row.hold)
         job = (await self._dr.meta.read(GetJob(job=made_by), deadline=self._dr.deadline())).job
-        if job is not None and not job.over:
+        if job is not None and not job.is_finished:
             return None
         policy, track = await self._policies.find(name), await self._cursors.find(name)
         if policy is None or track is None or track.value.hold != row.hold:

@@ -82,7 +82,7 @@ class TreeBuilder:
         self._added_before = cursor.added_bytes - writer.written_bytes
         self._due = dr.deadline(CHECKPOINT_SECONDS)
 
-    async def gather(self) -> tuple[Cursor, bytes]:
+    async def build(self) -> tuple[Cursor, bytes]:
         """Returns the finished tree's cursor and the control state at its cut. Raises Conflict HISTORY_LOST."""
         await self._watcher.look()
         if not self._cursor.cut:
@@ -99,7 +99,7 @@ class TreeBuilder:
 
     async def repack(self) -> Cursor:
         """Moves the finished tree's blobs out of mostly unused packs, and returns the cursor."""
-        self._draft = self._writer.draft(await repacked(self._writer, self._cursor.tree, self._pace.spend))
+        self._draft = self._writer.draft(await repack_tree(self._writer, self._cursor.tree, self._pace.throttle))
         await self._checkpoint()
         return self._cursor
 
@@ -124,7 +124,7 @@ class TreeBuilder:
     async def _fix_cut(self) -> None:
         await self._watcher.look()
         self._watcher.forget_deleted()
-        cut = await self.hold.cut()
+        cut = await self.hold.take_watermark()
         await self._watcher.look()
         control = await self._writer.store("control", to_json(self._watcher.control))
         self._cursor = replace(self._cursor, cut=cut, control=control)
@@ -165,7 +165,7 @@ class TreeBuilder:
                 _, changes = await read_segment(repository, segment)
                 rows = [(stamp, row) for stamp, row in changes if self._reached < stamp <= cut]
                 await self._draft.apply_rows(rows)
-                await self._pace.spend(0)
+                await self._pace.throttle(0)
                 await self._advance(replace(self._cursor, reached=max(self._reached, segment.watermark)), len(rows))
         return self._reached > before
 
@@ -183,7 +183,7 @@ class TreeBuilder:
         self._due = self._dr.deadline(CHECKPOINT_SECONDS * (30 if self._cursor.cut else 1))
 
 
-async def repacked(writer: Writer, tree: str, spend: Callable[[int], Awaitable[None]]) -> str:
+async def repack_tree(writer: Writer, tree: str, spend: Callable[[int], Awaitable[None]]) -> str:
     """Moves a tree's blobs out of packs of which it uses less than half, and returns the resulting tree's path.
 
     Only the tree changes, because pages reference blobs, not packs. An old pack is pruned with the last backup that
@@ -202,7 +202,7 @@ async def repacked(writer: Writer, tree: str, spend: Callable[[int], Awaitable[N
 
     async def copy(places: Sequence[BlobPlace]) -> None:
         for place in places:
-            if place.pack in sparse and await blobs.lacking([place.blob]):
+            if place.pack in sparse and await blobs.find_missing([place.blob]):
                 try:
                     data = await _read_blob(writer, place)
                 except Corrupt:  # it stays in the tree, where a verification of the content finds it
@@ -215,7 +215,7 @@ async def repacked(writer: Writer, tree: str, spend: Callable[[int], Awaitable[N
 
     for index in touched:
         by_blob: dict[bytes, list[BlobPlace]] = {}
-        for place in await repository.index.find(await blobs.lacking(await _list_blobs(writer, pages[index]))):
+        for place in await repository.index.find(await blobs.find_missing(await _list_blobs(writer, pages[index]))):
             by_blob.setdefault(place.blob, []).append(place)
         await window.run(by_blob.values(), copy)
     await blobs.flush()
@@ -229,7 +229,7 @@ async def repacked(writer: Writer, tree: str, spend: Callable[[int], Awaitable[N
 async def _read_blob(writer: Writer, place: BlobPlace) -> bytes:
     repository = writer.repository
     box = await repository.target.get(place.pack, place.offset, place.length)
-    return await asyncio.to_thread(repository.key.unbox, place.pack, box, context=BLOB_CONTEXT + place.blob)
+    return await asyncio.to_thread(repository.key.decrypt, place.pack, box, context=BLOB_CONTEXT + place.blob)
 
 
 async def _find_sparse_packs(writer: Writer, pages: Sequence[Page]) -> set[str]:

@@ -120,7 +120,7 @@ def runs(dr: DrContext, repo: str) -> Records[Run]:
     return dr.records(f"backup.run/{repo}", Run)
 
 
-async def written(dr: DrContext, repo: str) -> dict[int, str]:
+async def read_manifest_digests(dr: DrContext, repo: str) -> dict[int, str]:
     """Returns the digests of the manifests that this cluster wrote and has not pruned, by their numbers."""
     return {record.value.backup: record.value.digest.hex() async for record in runs(dr, repo).each()}
 

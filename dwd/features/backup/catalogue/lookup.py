@@ -12,8 +12,8 @@ from dwd.base.units import format_instant
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Repo, policies, repos, runs
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.repository.archive import archive_ends, is_ended, reach
-from dwd.features.backup.repository.chain import marked_ends
+from dwd.features.backup.repository.archive import archive_ends, find_archive_end, is_ended
+from dwd.features.backup.repository.chain import read_end_markers
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository, open_repository, read_config
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
@@ -77,16 +77,16 @@ async def lacks_directory(dr: DrContext, arguments: Mapping[str, str]) -> bool:
     return False
 
 
-async def lost_ends(dr: DrContext, repo: str, reader: Reader) -> list[str]:
+async def find_truncation_warnings(dr: DrContext, repo: str, reader: Reader) -> list[str]:
     """Returns a warning for each policy whose newest backups or archive segments are missing."""
     repository, warnings = reader.repository, list[str]()
-    marked, shipped = await marked_ends(repository), await repo_lock.archive_stamps(dr, repo)
+    marked, shipped = await read_end_markers(repository), await repo_lock.archive_stamps(dr, repo)
     cuts = {record.value.policy: record.value.cut async for record in runs(dr, repo).each()}
     for policy, last in {manifest.policy: manifest for manifest in await reader.manifests()}.items():
         ends = filter(None, (marked.get(policy), *archive_ends(shipped, policy)))
         first_hold = last.hold + await is_ended(repository, last)  # an archive that was pruned is no loss
         written = Stamp(max([cuts.get(policy, 0), *(end.stamp for end in ends if end.hold >= first_hold)]))
-        if written > last.cut and (reached := (await reach(repository, last, written))[0]) < written:
+        if written > last.cut and (reached := (await find_archive_end(repository, last, written))[0]) < written:
             since, until = (format_instant(stamp_ms(stamp)) for stamp in (reached, written))
             warnings.append(
                 f"repository {repo} HAS LOST the data that policy {policy} saved from {since} to {until}: "

@@ -1,13 +1,13 @@
 """Locks a repository: readers and writers share the lock, and whoever deletes files holds it exclusively.
 
-A job calls `enter` in every step, before it opens the repository. Its shared claim lasts until the job ends or calls
-`leave`, through pauses and changes of runner. The archiver wraps each shipment in `repo_lease`. A prune takes the
-exclusive lock with `close`, and releases it with `reopen`.
+A job calls `acquire_shared` in every step, before it opens the repository. Its shared claim lasts until the job ends or calls
+`release_shared`, through pauses and changes of runner. The archiver wraps each shipment in `repo_lease`. A prune takes the
+exclusive lock with `acquire_exclusive`, and releases it with `release_exclusive`.
 
 Invariants:
 * the exclusive lock is granted only while no other job or lease has a claim, and blocks new claims;
 * `generation` rises with each exclusive lock. Index data read under another generation must be read again;
-* a lease holder calls `announce` before it writes a segment that names packs. Prunes keep those even after the lease.
+* a lease holder calls `protect_segment` before it writes a segment that names packs. Prunes keep those even after the lease.
 """
 
 from __future__ import annotations
@@ -105,7 +105,7 @@ async def archive_stamps(dr: DrContext, repo: str) -> dict[str, int]:
     )
 
 
-async def enter(dr: DrContext, repo: str, job: RunningJob) -> None:
+async def acquire_shared(dr: DrContext, repo: str, job: RunningJob) -> None:
     """Claims a repository until the job ends. Raises Busy during an exclusive lock, so the step is retried."""
 
     def add_claim(lock: RepoLock) -> RepoLock:
@@ -117,8 +117,8 @@ async def enter(dr: DrContext, repo: str, job: RunningJob) -> None:
         await _change(dr, repo, add_claim, fence=job.fence)
 
 
-async def leave(dr: DrContext, repo: str, job: RunningJob, files: tuple[str, ...]) -> None:
-    """Releases the job's shared lock until it calls `enter` again.
+async def release_shared(dr: DrContext, repo: str, job: RunningJob, files: tuple[str, ...]) -> None:
+    """Releases the job's shared lock until it calls `acquire_shared` again.
 
     A prune keeps the `files`, and everything that a tree among them references.
     """
@@ -172,7 +172,7 @@ async def repo_lease(dr: DrContext, repo: str, visitor: str) -> AsyncIterator[Re
     _require_unpruned(await _change(dr, repo, commit), repo, lease)
 
 
-async def announce(dr: DrContext, repo: str, stay: RepoLease, path: str, files: tuple[str, ...]) -> None:
+async def protect_segment(dr: DrContext, repo: str, stay: RepoLease, path: str, files: tuple[str, ...]) -> None:
     """Protects the next segment's files from prunes. Raises Busy if an exclusive lock was taken during the lease."""
     new = PendingSegment(visitor=stay.visitor, path=path, files=files)
 
@@ -190,8 +190,8 @@ async def forget_pending(dr: DrContext, repo: str, job: RunningJob, segments: Co
         await _change(dr, repo, lambda lock: _drop_pending(lock, segments), fence=job.fence)
 
 
-async def close(dr: DrContext, repo: str, job: RunningJob) -> None:
-    """Takes the exclusive lock until `reopen` or the job's end. Raises Busy while other jobs use the repository."""
+async def acquire_exclusive(dr: DrContext, repo: str, job: RunningJob) -> None:
+    """Takes the exclusive lock until `release_exclusive` or the job's end. Raises Busy while other jobs use the repository."""
 
     def lock_exclusively(lock: RepoLock) -> RepoLock:
         if others := sorted({*lock.jobs, lock.closed_by or job.id} - {job.id}):
@@ -207,8 +207,8 @@ async def close(dr: DrContext, repo: str, job: RunningJob) -> None:
         await job.wait(0.5)
 
 
-async def reopen(dr: DrContext, repo: str, job: RunningJob) -> bool:
-    """Releases the job's exclusive lock. Returns whether it was still held, so that nobody entered since `close`."""
+async def release_exclusive(dr: DrContext, repo: str, job: RunningJob) -> bool:
+    """Releases the job's exclusive lock. Returns whether it was still held, so that nobody entered since `acquire_exclusive`."""
     record = await repo_locks(dr).find(repo)
     if record is None or record.value.closed_by != job.id:
         return False
@@ -289,7 +289,7 @@ async def _find_ended_jobs(dr: DrContext, lock: RepoLock) -> set[JobId]:
     named = (*lock.jobs, *lock.waiting, *([lock.closed_by] if lock.closed_by else []))
     rows = {job: (await dr.meta.read(GetJob(job=job), deadline=dr.deadline())).job for job in named}
     paused = {job for job, row in rows.items() if row and row.state is JobState.PAUSED and job == lock.closed_by}
-    return paused | {job for job, row in rows.items() if row is None or row.over}
+    return paused | {job for job, row in rows.items() if row is None or row.is_finished}
 
 
 def _drop_stale_claims(dr: DrContext, lock: RepoLock, over: set[JobId]) -> RepoLock:

@@ -2,7 +2,7 @@
 
 On a full target, a prune deletes first and records the unwritten markers in the repository lock.
 
-Invariant: every writer calls `settle` first, so nothing builds on a file that may yet be deleted.
+Invariant: every writer calls `finish_pending_prune` first, so nothing builds on a file that may yet be deleted.
 """
 
 from __future__ import annotations
@@ -14,27 +14,29 @@ from dwd.base.errors import Conflict, Corrupt, PermissionDenied, VersionRefused
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.repo_lock import Withdrawal
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.repository.chain import give_up, read_link, retire
-from dwd.features.backup.repository.core.values import numbered
+from dwd.features.backup.repository.chain import read_link, replace_with_stub, stub_lost_manifest
+from dwd.features.backup.repository.core.values import numbered_path
 from dwd.features.backup.repository.repository import Repository
 
 
-async def withdraw(repository: Repository, what: Withdrawal, tick: Callable[[], Awaitable[None]] | None = None) -> None:
+async def write_removal_markers(
+    repository: Repository, what: Withdrawal, tick: Callable[[], Awaitable[None]] | None = None
+) -> None:
     """Writes `ended/N`, the stubs and the packs' deletion marks. It is idempotent, and `tick` may raise to stop it."""
     for number in what.end:
         if tick:
             await tick()
-        await repository.store(numbered("ended", number), b"pruned")
+        await repository.store(numbered_path("ended", number), b"pruned")
     for number in what.remove:
         if tick:
             await tick()
         await _replace_by_stub(repository, number)
     for pack in what.packs:
         if await repository.target.exists(pack):
-            await repository.condemn(pack)
+            await repository.mark_unusable(pack)
 
 
-async def settle(dr: DrContext, repo: str, repository: Repository) -> None:
+async def finish_pending_prune(dr: DrContext, repo: str, repository: Repository) -> None:
     """Writes the markers that an interrupted prune left unwritten.
 
     The caller must hold the repository lock. Raises whatever the target raises.
@@ -42,21 +44,21 @@ async def settle(dr: DrContext, repo: str, repository: Repository) -> None:
     record = await repo_lock.repo_locks(dr).find(repo)
     if record is not None and (owed := record.value.owed) is not None:
         await repository.check_owner(dr.cluster)
-        await withdraw(repository, owed)
+        await write_removal_markers(repository, owed)
         with suppress(Conflict):  # another writer has just made the next generation
-            await repository.rename_from_now(dr.cluster)
+            await repository.start_generation(dr.cluster)
         await repo_lock.clear_withdrawal(dr, repo, record.value.generation)
 
 
 async def _replace_by_stub(repository: Repository, number: int) -> None:
-    stub = numbered("stubs", number)
+    stub = numbered_path("stubs", number)
     if not await repository.target.exists(stub):
         try:
-            await read_link(repository, numbered("manifests", number))
+            await read_link(repository, numbered_path("manifests", number))
         except (Corrupt, VersionRefused):
-            await give_up(repository, number)
+            await stub_lost_manifest(repository, number)
     try:
-        await retire(repository, number)
+        await replace_with_stub(repository, number)
     except PermissionDenied:  # the target may keep the manifest: the stub is what counts
         if not await repository.target.exists(stub):
             raise

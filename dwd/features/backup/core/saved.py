@@ -70,7 +70,7 @@ class SavedVersion:
     blocks: tuple[SavedBlock, ...] = ()
 
     @property
-    def unsaved(self) -> bool:
+    def lacks_data(self) -> bool:
         """Whether only its row was saved, because the cluster could not read its bytes."""
         return self.content.size > 0 and self.inline is None and not self.blocks
 

@@ -15,7 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from dwd.base.errors import AlreadyExists, Corrupt, PermissionDenied
-from dwd.base.versions import is_displaced
+from dwd.base.versions import is_hidden_version
 from dwd.features.backup.core.saved import SavedVersion, Scope, VersionName
 from dwd.features.backup.repository.reader import Reader, named_key_states
 from dwd.features.backup.repository.view import View
@@ -24,7 +24,7 @@ from dwd.net.keys.data_keys import Scheme, decode_key_envelope, stream_cipher
 from dwd.objects.core.packing import SEALED, PackedBlock
 from dwd.runtime.files import Buffer
 from dwd.runtime.private_files import PRIVATE_DIRECTORY
-from dwd.runtime.system_errors import translated
+from dwd.runtime.system_errors import translate_os_error
 
 ODD_KEYS = "_keys"
 DEPTH_MAX = 100
@@ -39,7 +39,7 @@ async def current_objects(view: View, scope: Scope) -> AsyncIterator[SavedVersio
                 yield newest
             newest = None
         later = newest is None or version.content.modified >= newest.content.modified
-        if later and not is_displaced(version.name.version):
+        if later and not is_hidden_version(version.name.version):
             newest = version
     if newest is not None and not newest.content.marker:
         yield newest
@@ -47,7 +47,7 @@ async def current_objects(view: View, scope: Scope) -> AsyncIterator[SavedVersio
 
 async def plain_bytes(view: View, version: SavedVersion) -> AsyncIterator[Buffer]:
     """Yields the bytes that the client wrote. Raises Corrupt, and PermissionDenied for a customer's key."""
-    if version.unsaved:
+    if version.lacks_data:
         raise Corrupt("backup.incomplete", "its data was unreadable at backup time", hint="try another backup")
     sealing = decode_key_envelope(version.content.sealing)
     if sealing.scheme is Scheme.CUSTOMER:
@@ -86,7 +86,7 @@ def prepare(directory: Path) -> None:
         if any(directory.iterdir()):
             raise AlreadyExists("backup.not_empty", f"{directory} is not empty", hint="choose a new directory")
     except OSError as error:
-        raise translated(error, f"creating {directory}") from error
+        raise translate_os_error(error, f"creating {directory}") from error
 
 
 async def extract(view: View, version: SavedVersion, directory: Path) -> Path:
@@ -101,7 +101,7 @@ async def extract(view: View, version: SavedVersion, directory: Path) -> Path:
                     raise Corrupt("backup.wrong_size", "the total size of its blocks does not match the object size")
             return _move_into_place(draft, directory, version.name)
     except OSError as error:
-        raise translated(error, f"writing to {directory}") from error
+        raise translate_os_error(error, f"writing to {directory}") from error
 
 
 def _move_into_place(draft: Path, directory: Path, name: VersionName) -> Path:

@@ -10,13 +10,13 @@ from contextlib import suppress
 
 from dwd.base.errors import Corrupt, NotFound, PermissionDenied
 from dwd.base.ids import JobId
-from dwd.base.remarks import kept_remark
+from dwd.base.remarks import sanitize_remark
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import target_locks
 from dwd.features.backup.catalogue.lookup import open_named
-from dwd.features.backup.catalogue.withdrawal import settle
+from dwd.features.backup.catalogue.withdrawal import finish_pending_prune
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.repository.core.values import Manifest, number_in, numbered
+from dwd.features.backup.repository.core.values import Manifest, numbered_path, parse_path_number
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository
 
@@ -25,7 +25,7 @@ LOCK_KIND = "backup.lock"
 
 async def legal_hold(repository: Repository, manifest: Manifest) -> str:
     """Returns the reason for a legal hold, or "". It checks the file itself, because listings may be incomplete."""
-    path = numbered("holds", manifest.number)
+    path = numbered_path("holds", manifest.number)
     try:
         return (await repository.load(path)).decode() if await repository.target.exists(path) else ""
     except Corrupt:
@@ -39,18 +39,18 @@ async def set_legal_hold(dr: DrContext, repo: str, backup: str, reason: str | No
     InvalidArgument, and Busy during a prune.
     """
     if reason is not None:
-        reason = kept_remark(reason, "backup.reason", required=True)
+        reason = sanitize_remark(reason, "backup.reason", required=True)
     repository = await open_named(dr, repo, writable=True)
     async with repo_lock.repo_lease(dr, repo, f"hold {secrets.token_hex(8)}"):
         if reason is None:  # its manifest may be lost
-            numbers = [held for held in await numbers_in(repository, "holds/") if backup == f"b{held}"]
+            numbers = [held for held in await list_backup_numbers(repository, "holds/") if backup == f"b{held}"]
             if not numbers:
                 raise NotFound("backup.not_held", f"{backup[:40]!r} has no legal hold", hint="see `dwctl backup list`")
-            await repository.target.delete(numbered("holds", number := numbers[0]))
+            await repository.target.delete(numbered_path("holds", number := numbers[0]))
         else:
-            await settle(dr, repo, repository)
+            await finish_pending_prune(dr, repo, repository)
             number = (await Reader(repository).manifest(backup)).number
-            await repository.store(numbered("holds", number), reason.encode())
+            await repository.store(numbered_path("holds", number), reason.encode())
     return (
         await _start_lock_job(dr, repo, number, held=reason is not None) if await has_object_lock(repository) else None
     )
@@ -58,7 +58,7 @@ async def set_legal_hold(dr: DrContext, repo: str, backup: str, reason: str | No
 
 async def catch_up_locks(dr: DrContext, repo: str, repository: Repository) -> None:
     """Starts the jobs for holds and releases that the target has not confirmed in full."""
-    held, locked = await numbers_in(repository, "holds/"), await numbers_in(repository, "locks/")
+    held, locked = await list_backup_numbers(repository, "holds/"), await list_backup_numbers(repository, "locks/")
     confirmed = {int(record.name) async for record in target_locks(dr, repo).each()}
     for number in sorted((held | locked) - (held & locked & confirmed)):
         if number in locked or await has_object_lock(repository):
@@ -72,9 +72,9 @@ async def has_object_lock(repository: Repository) -> bool:
     return False
 
 
-async def numbers_in(repository: Repository, folder: str) -> set[int]:
+async def list_backup_numbers(repository: Repository, folder: str) -> set[int]:
     """Returns the numbers of the backups that have a file in this folder."""
-    return {number_in(file.path) async for file in repository.target.files(folder)} - {0}
+    return {parse_path_number(file.path) async for file in repository.target.files(folder)} - {0}
 
 
 async def _start_lock_job(dr: DrContext, repo: str, number: int, *, held: bool) -> JobId:

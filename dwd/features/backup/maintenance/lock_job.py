@@ -18,9 +18,9 @@ from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import TargetLock, target_locks
 from dwd.features.backup.catalogue.lookup import open_named, require_repo
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.maintenance.legal_holds import LOCK_KIND, has_object_lock, numbers_in
-from dwd.features.backup.maintenance.repo_scan import BATCH, in_rounds
-from dwd.features.backup.repository.core.values import numbered
+from dwd.features.backup.maintenance.legal_holds import LOCK_KIND, has_object_lock, list_backup_numbers
+from dwd.features.backup.maintenance.repo_scan import BATCH, process_in_batches
+from dwd.features.backup.repository.core.values import numbered_path
 from dwd.features.backup.repository.inventory import files_of
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository
@@ -62,9 +62,9 @@ class LockKind:
                     f"job {job_name(row.job)} is changing locks in this repository",
                     hint="wait for it to finish",
                 )
-        await repo_lock.enter(dr, name, job)
+        await repo_lock.acquire_shared(dr, name, job)
         repository, done = await open_named(dr, name, writable=True), None
-        while (held := await repository.target.exists(numbered("holds", number))) != done:
+        while (held := await repository.target.exists(numbered_path("holds", number))) != done:
             await target_locks(dr, name).remove(str(number), fence=job.fence)
             if not held:
                 await _release(job, repository, number)
@@ -85,7 +85,7 @@ class LockKind:
 
 
 async def _hold(job: RunningJob, repository: Repository, number: int) -> TargetLock:
-    await repository.store(numbered("locks", number), repository.config.path.encode())
+    await repository.store(numbered_path("locks", number), repository.config.path.encode())
     files = await _list_files(repository, number)
     if missing_error := await _set_holds(job, repository, files, held=True):
         raise missing_error
@@ -93,7 +93,7 @@ async def _hold(job: RunningJob, repository: Repository, number: int) -> TargetL
 
 
 async def _release(job: RunningJob, repository: Repository, number: int) -> None:
-    target, mark = repository.target, numbered("locks", number)
+    target, mark = repository.target, numbered_path("locks", number)
     if await target.exists(mark) and await has_object_lock(repository):
         try:
             files = await _list_files(repository, number)
@@ -101,7 +101,7 @@ async def _release(job: RunningJob, repository: Repository, number: int) -> None
             await target.delete(mark)
             error.hint = "the backup's files cannot be identified; remove their legal holds with the S3 server's tools"
             raise
-        for other in await numbers_in(repository, "locks/") - {number}:
+        for other in await list_backup_numbers(repository, "locks/") - {number}:
             files -= await _list_files(repository, other)
         await _set_holds(job, repository, files, held=False)
     await target.delete(mark)
@@ -109,7 +109,7 @@ async def _release(job: RunningJob, repository: Repository, number: int) -> None
 
 async def _list_files(repository: Repository, number: int) -> set[str]:
     """Returns every file that a restore of the backup reads."""
-    config = (await repository.load(numbered("locks", number))).decode()
+    config = (await repository.load(numbered_path("locks", number))).decode()
     return {config, *await files_of(repository, await Reader(repository).manifest(f"b{number}"))}
 
 
@@ -132,7 +132,7 @@ async def _set_holds(job: RunningJob, repository: Repository, files: set[str], *
             missing = error
 
     for start in range(0, len(left), BATCH):
-        await in_rounds(batch := left[start : start + BATCH], set_hold, job.report)
+        await process_in_batches(batch := left[start : start + BATCH], set_hold, job.report)
         cursor = None if missing else sign + batch[-1].encode()
         await job.report(done=len(files) - len(left) + start + len(batch), total=len(files), cursor=cursor)
     return missing

@@ -31,21 +31,21 @@ from dwd.features.backup.catalogue.entries import (
     Outcome,
     VerifyResult,
     gaps,
+    read_manifest_digests,
     runs,
     verify_results,
-    written,
 )
 from dwd.features.backup.catalogue.lookup import open_named
 from dwd.features.backup.catalogue.repo_lock import Withdrawal
-from dwd.features.backup.catalogue.withdrawal import withdraw
+from dwd.features.backup.catalogue.withdrawal import write_removal_markers
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.maintenance.legal_holds import catch_up_locks
-from dwd.features.backup.maintenance.prune_plan import PrunePlan, choose
-from dwd.features.backup.maintenance.repo_scan import RepoScan, ScannedFile, batches, in_rounds
+from dwd.features.backup.maintenance.prune_plan import PrunePlan, plan_prune
+from dwd.features.backup.maintenance.repo_scan import RepoScan, ScannedFile, batches, process_in_batches
 from dwd.features.backup.maintenance.status import PRUNE
-from dwd.features.backup.repository.chain import Chain, read_chain, retire_without_room, sweep_markers
-from dwd.features.backup.repository.core.segments import Segment, archived_at
-from dwd.features.backup.repository.core.values import number_in, numbered
+from dwd.features.backup.repository.chain import Chain, delete_then_stub, read_chain, sweep_markers
+from dwd.features.backup.repository.core.segments import Segment, parse_archive_path
+from dwd.features.backup.repository.core.values import numbered_path, parse_path_number
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import CONDEMNED, Repository
 from dwd.features.backup.repository.targets.port import is_full
@@ -71,8 +71,8 @@ class PruneKind:
             raise InvalidArgument("backup.arguments", f"{self.name} takes repo=NAME and optionally forget=b3,b4")
         dr, name = self._dr, arguments["repo"]
         repository = await open_named(dr, name, writable=True)
-        chain = await read_chain(repository, stubs=False, newest=max(await written(dr, name), default=0))
-        pruning, lines = await choose(dr, name, repository, chain, _parse_forget(arguments))
+        chain = await read_chain(repository, stubs=False, newest=max(await read_manifest_digests(dr, name), default=0))
+        pruning, lines = await plan_prune(dr, name, repository, chain, _parse_forget(arguments))
         return JobPlan(
             steps=("prune",),
             lines=tuple(lines),
@@ -87,7 +87,7 @@ class PruneKind:
     async def run(self, job: RunningJob) -> None:
         dr, name = self._dr, job.arguments["repo"]
         started = dr.clock.unix_ms()
-        await repo_lock.reopen(dr, name, job)
+        await repo_lock.release_exclusive(dr, name, job)
         repository = await open_named(dr, name, writable=True)
         scan = RepoScan(repository, job.report)
         await self._mark(job, repository, scan)  # most is read here, while the archiver goes on
@@ -95,8 +95,8 @@ class PruneKind:
         await self._wait_for_exclusive_lock(job)
         try:
             pruning = await self._mark(job, repository, scan)
-            await scan.take_stock()
-            await scan.note_condemned()
+            await scan.list_target()
+            await scan.recheck_damaged_files()
             claims = await repo_lock.claims(dr, name)
             pending = {segment for segment in claims.pending if scan.would_need(segment.path)}
             unfinished = (*claims.waiting.values(), *(segment.files for segment in pending))
@@ -106,11 +106,11 @@ class PruneKind:
             await self._withdraw(job, repository, scan, pruning)
             await repo_lock.forget_pending(dr, name, job, set(claims.pending) - pending)
         except DwError as error:
-            await repo_lock.reopen(dr, name, job)
+            await repo_lock.release_exclusive(dr, name, job)
             if not error.retryable:
                 await self._record(job, started, Outcome.FAILED, error.message)
             raise
-        if not await repo_lock.reopen(dr, name, job):
+        if not await repo_lock.release_exclusive(dr, name, job):
             raise Busy(
                 "backup.repo_in_use",
                 f"repository {name} was used by another operation in the meantime",
@@ -118,7 +118,7 @@ class PruneKind:
             )
         summary = await _sweep(job, repository, scan)
         await sweep_markers(repository)
-        await repository.keep_reserve()
+        await repository.reserve_space()
         _log.info("repository pruned", repo=name, backups=list(pruning.remove), files=summary)
         await self._record(job, started, Outcome.SUCCESSFUL, summary)
         await catch_up_locks(dr, name, repository)
@@ -127,13 +127,15 @@ class PruneKind:
     async def verify(self, job: RunningJob) -> None:
         """Checks that the remaining backups are intact, and drops the records of removed ones."""
         dr, name = self._dr, job.arguments["repo"]
-        await repo_lock.enter(dr, name, job)
+        await repo_lock.acquire_shared(dr, name, job)
         repository = await open_named(dr, name)
         scan = RepoScan(repository, job.report)
-        chain = await scan.take(await written(dr, name), await repo_lock.archive_stamps(dr, name))
+        chain = await scan.scan_all(await read_manifest_digests(dr, name), await repo_lock.archive_stamps(dr, name))
         _require_intact(scan, from_json(PrunePlan, job.plan.details))
         async for run in runs(dr, name).each():
-            if run.value.backup < chain.newest and await repository.target.exists(numbered("stubs", run.value.backup)):
+            if run.value.backup < chain.newest and await repository.target.exists(
+                numbered_path("stubs", run.value.backup)
+            ):
                 await runs(dr, name).remove(run.name, fence=job.fence)
         oldest = {manifest.policy: manifest.cut for manifest in reversed(chain.manifests)}
         async for gap in gaps(dr, name).each():
@@ -161,9 +163,9 @@ class PruneKind:
     async def _mark(self, job: RunningJob, repository: Repository, scan: RepoScan) -> PrunePlan:
         """Marks the files to keep, honoring legal holds and longer retention set since the plan."""
         dr, name = self._dr, job.arguments["repo"]
-        chain = await scan.chain(await written(dr, name))
-        current, _ = await choose(dr, name, repository, chain, _parse_forget(job.arguments))
-        pruning, claims = current.within(from_json(PrunePlan, job.plan.details)), await repo_lock.claims(dr, name)
+        chain = await scan.chain(await read_manifest_digests(dr, name))
+        current, _ = await plan_prune(dr, name, repository, chain, _parse_forget(job.arguments))
+        pruning, claims = current.restrict_to(from_json(PrunePlan, job.plan.details)), await repo_lock.claims(dr, name)
         if owed := claims.owed:
             remove, end = sorted({*pruning.remove, *owed.remove}), sorted({*pruning.end, *owed.end})
             pruning = replace(pruning, remove=tuple(remove), end=tuple(end))
@@ -174,7 +176,7 @@ class PruneKind:
     async def _wait_for_exclusive_lock(self, job: RunningJob) -> None:
         while True:
             try:
-                return await repo_lock.close(self._dr, job.arguments["repo"], job)
+                return await repo_lock.acquire_exclusive(self._dr, job.arguments["repo"], job)
             except Busy as error:
                 await job.report(blocker=error.message)
             await job.wait(WAIT_SECONDS)
@@ -195,7 +197,7 @@ class PruneKind:
             await repo_lock.defer_withdrawal(dr, name, job, replace(what, packs=owed.packs if owed else ()))
             await _withdraw_by_deleting(job, repository, scan, what)
         await _delete(job, repository, owed.packs if owed else ())
-        async for files in batches(scan.spare()):
+        async for files in batches(scan.unused_files()):
             if swept := [file.path for file in files if _is_prunable(file.path)]:
                 await repo_lock.defer_withdrawal(dr, name, job, replace(what, packs=tuple(filter(_is_pack, swept))))
                 await _delete(job, repository, swept)
@@ -220,21 +222,21 @@ class PruneKind:
 
         async def condemn(pack: str) -> None:
             if not deleted or await repository.target.exists(pack):
-                await repository.condemn(pack)
+                await repository.mark_unusable(pack)
 
-        await withdraw(repository, what, lambda: job.report(flush=True))
+        await write_removal_markers(repository, what, lambda: job.report(flush=True))
         doomed = deleted
-        async for files in batches(scan.spare()):
+        async for files in batches(scan.unused_files()):
             swept = [file.path for file in files if _is_prunable(file.path)]
             doomed |= bool(swept)
-            await in_rounds(list(filter(_is_pack, swept)), condemn, job.report)
+            await process_in_batches(list(filter(_is_pack, swept)), condemn, job.report)
         if doomed:
-            await repository.rename_from_now(self._dr.cluster)
+            await repository.start_generation(self._dr.cluster)
 
 
 async def _try_to_withdraw(job: RunningJob, repository: Repository, what: Withdrawal) -> bool:
     with suppress(NoSpace):
-        await withdraw(repository, what, lambda: job.report(flush=True))
+        await write_removal_markers(repository, what, lambda: job.report(flush=True))
         return True
     return False
 
@@ -243,17 +245,19 @@ async def _withdraw_by_deleting(job: RunningJob, repository: Repository, scan: R
     """Deletes retired manifests and segments first, so that no listed backup is left without its files."""
     for number in what.remove:
         await job.report(flush=True)
-        if not await repository.target.exists(numbered("stubs", number)):
+        if not await repository.target.exists(numbered_path("stubs", number)):
             try:
-                await retire_without_room(repository, number)
+                await delete_then_stub(repository, number)
             except PermissionDenied as error:  # the backup stays listed, so its files must stay too
                 message = f"the target is full and rejects deletions: {error.message}"
                 raise DwError(
                     "backup.target_full", message, hint="add space to the target, or allow deletions"
                 ) from error
     if not await _try_to_withdraw(job, repository, what):
-        async for files in batches(scan.spare()):
-            await _delete(job, repository, [file.path for file in files if isinstance(archived_at(file.path), Segment)])
+        async for files in batches(scan.unused_files()):
+            await _delete(
+                job, repository, [file.path for file in files if isinstance(parse_archive_path(file.path), Segment)]
+            )
         await _try_to_withdraw(job, repository, what)
 
 
@@ -262,7 +266,7 @@ async def _delete(job: RunningJob, repository: Repository, paths: Sequence[str])
         with suppress(PermissionDenied):
             await repository.target.delete(path)
 
-    await in_rounds(paths, delete, job.report)
+    await process_in_batches(paths, delete, job.report)
 
 
 async def _sweep(job: RunningJob, repository: Repository, scan: RepoScan) -> str:
@@ -273,7 +277,7 @@ async def _sweep(job: RunningJob, repository: Repository, scan: RepoScan) -> str
     async def delete(file: ScannedFile) -> None:
         nonlocal deleted, freed, locked
         path = file.path
-        retired = path.startswith("manifests/") and await target.exists(numbered("stubs", number_in(path)))
+        retired = path.startswith("manifests/") and await target.exists(numbered_path("stubs", parse_path_number(path)))
         if retired or _is_prunable(path):
             try:
                 await target.delete(path)
@@ -287,10 +291,10 @@ async def _sweep(job: RunningJob, repository: Repository, scan: RepoScan) -> str
             with suppress(PermissionDenied):
                 await target.delete(mark)
 
-    async for files in batches(scan.spare()):
-        await in_rounds(files, delete, lambda: job.report(done=freed))
+    async for files in batches(scan.unused_files()):
+        await process_in_batches(files, delete, lambda: job.report(done=freed))
     async for marks in batches(target.files(CONDEMNED)):
-        await in_rounds([mark.path for mark in marks], delete_mark, job.report)
+        await process_in_batches([mark.path for mark in marks], delete_mark, job.report)
     left = f"; the target refused to delete {locked} more, which a later prune will retry" if locked else ""
     return f"deleted {counted(deleted, 'file')} ({format_bytes(freed)}){left}"
 
@@ -300,11 +304,11 @@ async def _require_held_readable(repository: Repository) -> None:
     reader = Reader(repository)
     async for hold in repository.target.files("holds/"):
         with suppress(NotFound):
-            await reader.tree(await reader.manifest(f"b{number_in(hold.path)}"))
+            await reader.tree(await reader.manifest(f"b{parse_path_number(hold.path)}"))
 
 
 def _require_intact(scan: RepoScan, pruning: PrunePlan) -> None:
-    going = {numbered("manifests", number) for number in pruning.remove}
+    going = {numbered_path("manifests", number) for number in pruning.remove}
     findings = [line for path, line in scan.findings.items() if scan.blind or path not in going]
     if findings and (scan.blind or not pruning.despite_damage):
         hint = "repair the target" + ", remove the damaged backups with --forget, or pass --force" * (not scan.blind)
@@ -316,7 +320,7 @@ def _is_pack(path: str) -> bool:
 
 
 def _is_prunable(path: str) -> bool:
-    return bool(_SWEPT.fullmatch(path) or archived_at(path))
+    return bool(_SWEPT.fullmatch(path) or parse_archive_path(path))
 
 
 def _parse_forget(arguments: Mapping[str, str]) -> set[int]:

@@ -12,10 +12,10 @@ from dwd.base.units import counted, format_instant
 from dwd.features.backup.catalogue.entries import policies
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.retention import Retention, plan_retention
-from dwd.features.backup.maintenance.legal_holds import legal_hold, numbers_in
+from dwd.features.backup.maintenance.legal_holds import legal_hold, list_backup_numbers
 from dwd.features.backup.repository.archive import is_ended
 from dwd.features.backup.repository.chain import Chain
-from dwd.features.backup.repository.core.values import Manifest, numbered
+from dwd.features.backup.repository.core.values import Manifest, numbered_path
 from dwd.features.backup.repository.repository import Repository
 
 NUMBERS_MAX = 1_000
@@ -32,13 +32,13 @@ class PrunePlan:
     end: tuple[int, ...]
     despite_damage: bool = False
 
-    def within(self, agreed: PrunePlan) -> PrunePlan:
+    def restrict_to(self, agreed: PrunePlan) -> PrunePlan:
         """Restricts this plan to what the confirmed plan also allows."""
         remove, end = set(self.remove) & set(agreed.remove), set(self.end) & {*agreed.end, *agreed.remove}
         return replace(agreed, remove=tuple(sorted(remove)), end=tuple(sorted(end)))
 
 
-async def choose(
+async def plan_prune(
     dr: DrContext, name: str, repository: Repository, chain: Chain, forget: Collection[int]
 ) -> tuple[PrunePlan, list[str]]:
     """Returns the prune plan and its description. All backups of an unknown policy are kept.
@@ -49,7 +49,7 @@ async def choose(
     rules = {record.name: record.value.retention async for record in policies(dr).each() if record.value.repo == name}
     pinned = {backup.number: OBJECT_LOCK for backup in chain.manifests if backup.locked_until_unix_ms > now}
     pinned |= dict.fromkeys(
-        await numbers_in(repository, "locks/") & {backup.number for backup in chain.manifests}, OBJECT_LOCK
+        await list_backup_numbers(repository, "locks/") & {backup.number for backup in chain.manifests}, OBJECT_LOCK
     )
     pinned |= {backup.number: LEGAL_HOLD for backup in chain.manifests if await legal_hold(repository, backup)}
     await _check_forgettable(repository, chain, forget, pinned)
@@ -92,7 +92,7 @@ async def _check_forgettable(
     for number in forget:
         if not 0 < number <= chain.newest:
             raise NotFound("repository.no_such_backup", f"backup b{number} not found", hint="see `dwctl backup list`")
-        if number in pinned or await repository.target.exists(numbered("holds", number)):
+        if number in pinned or await repository.target.exists(numbered_path("holds", number)):
             raise SafetyRefused(
                 "backup.held", f"b{number} is under legal hold or locked", hint="see `dwctl backup show`"
             )

@@ -24,8 +24,8 @@ from dwd.features.backup.catalogue.entries import (
 from dwd.features.backup.catalogue.lookup import require_repo, target_at
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.maintenance.status import DEFAULT_SCHEDULES, PRUNE, WORKS, schedule_maintenance, schedule_name
-from dwd.features.backup.repository.archive import reach
-from dwd.features.backup.repository.chain import marked_ends
+from dwd.features.backup.repository.archive import find_archive_end
+from dwd.features.backup.repository.chain import read_end_markers
 from dwd.features.backup.repository.core.segments import hold_folder
 from dwd.features.backup.repository.core.values import Manifest
 from dwd.features.backup.repository.identities import Identity, wrap
@@ -99,12 +99,12 @@ async def record_archive_ends(dr: DrContext, name: str, repository: Repository) 
 
     A later end marker is recorded instead, because this cluster's markers are about to replace it.
     """
-    ends, marked = [], await marked_ends(repository)
+    ends, marked = [], await read_end_markers(repository)
     async with repo_lock.repo_lease(dr, name, f"take-over@{dr.node}") as lease:
         for last in {
             (manifest.cluster, manifest.policy): manifest for manifest in await Reader(repository).manifests()
         }.values():
-            end, _ = await reach(repository, last)
+            end, _ = await find_archive_end(repository, last)
             if end > last.cut:
                 lease.shipped[hold_folder(last.policy, last.hold)] = end
                 ends.append((last, end))

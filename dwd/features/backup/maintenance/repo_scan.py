@@ -11,20 +11,20 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.base.units import counted
 from dwd.features.backup.repository.archive import FOR_EVER, SEGMENTS_AT_ONCE, SegmentWalk, is_ended
-from dwd.features.backup.repository.chain import REACHED, Chain, marked_ends, read_chain, read_link
-from dwd.features.backup.repository.core.damage import damaged, missing, unlisted
+from dwd.features.backup.repository.chain import REACHED, Chain, read_chain, read_end_markers, read_link
+from dwd.features.backup.repository.core.damage import make_damaged_error, make_missing_error, make_unlisted_error
 from dwd.features.backup.repository.core.segments import (
     ControlEntry,
     Segment,
-    archived_at,
-    control_before,
     control_folder,
     hold_folder,
     packs_needed,
+    parse_archive_path,
+    read_control_stamp,
     shard_folder,
 )
-from dwd.features.backup.repository.core.values import Manifest, number_in, numbered
-from dwd.features.backup.repository.inventory import archived, check_file, files_of, follows
+from dwd.features.backup.repository.core.values import Manifest, numbered_path, parse_path_number
+from dwd.features.backup.repository.inventory import check_file, files_of, is_needed_after, list_archive_entries
 from dwd.features.backup.repository.repository import CONDEMNED, RESERVE, Repository
 from dwd.features.backup.repository.spool import ScratchDatabase
 from dwd.runtime.concurrency import for_each_concurrent
@@ -53,11 +53,11 @@ class ScannedFile:
         return f"{error.message} (needed by {self.users})"
 
 
-async def unwatched() -> None:
+async def ignore_tick() -> None:
     """Implements a `Tick` that does nothing."""
 
 
-def incomplete(chain: Chain) -> list[str]:
+def find_incomplete_backups(chain: Chain) -> list[str]:
     """Returns a finding for each policy whose newest backup lacks bytes that the cluster could not read."""
     newest = {manifest.policy: manifest for manifest in chain.manifests}.values()
     return [
@@ -79,7 +79,7 @@ async def batches(items: AsyncIterator[A]) -> AsyncIterator[list[A]]:
         yield batch
 
 
-async def in_rounds(items: Sequence[A], act: Callable[[A], Awaitable[None]], tick: Tick) -> None:
+async def process_in_batches(items: Sequence[A], act: Callable[[A], Awaitable[None]], tick: Tick) -> None:
     """Calls `act` on a few items at a time, and `tick` before each batch."""
     for start in range(0, len(items), SEGMENTS_AT_ONCE):
         await tick()
@@ -89,10 +89,10 @@ async def in_rounds(items: Sequence[A], act: Callable[[A], Awaitable[None]], tic
 class RepoScan:
     """One scan, with its table in a scratch file. `findings` has a line for each faulty file, keyed by path.
 
-    Call `mark` before `take_stock`: a file is referenced only once durable, so writers cause no false finding.
+    Call `mark` before `list_target`: a file is referenced only once durable, so writers cause no false finding.
     """
 
-    def __init__(self, repository: Repository, tick: Tick = unwatched) -> None:
+    def __init__(self, repository: Repository, tick: Tick = ignore_tick) -> None:
         self.findings: dict[str, str] = {}
         self.blind = False
         """Whether the needed files cannot be determined, because the target hides files or has a newer format."""
@@ -103,11 +103,11 @@ class RepoScan:
         self._archive_listed = False
         self._database = ScratchDatabase(repository.scratch, _SCHEMA)
 
-    async def take(self, written: Mapping[int, str], shipped: Mapping[str, int] | None = None) -> Chain:
+    async def scan_all(self, written: Mapping[int, str], shipped: Mapping[str, int] | None = None) -> Chain:
         """Scans the whole repository in its current state."""
         chain = await self.chain(written)
         await self.mark(chain.manifests, shipped or {})
-        await self.take_stock()
+        await self.list_target()
         return chain
 
     async def chain(self, written: Mapping[int, str]) -> Chain:
@@ -120,7 +120,7 @@ class RepoScan:
                 await self._tick()
                 with self._recording_damage():
                     if (await read_link(self._repository, manifest.path))[1] != written[manifest.number]:
-                        raise damaged(manifest.path, "is not the manifest that this cluster wrote")
+                        raise make_damaged_error(manifest.path, "is not the manifest that this cluster wrote")
         return chain
 
     async def mark(
@@ -132,7 +132,7 @@ class RepoScan:
         Manifests and end markers have the others.
         """
         archives: dict[str, list[Manifest]] = {}
-        promised, marked = dict(shipped), await marked_ends(self._repository)
+        promised, marked = dict(shipped), await read_end_markers(self._repository)
         for manifest in sorted(manifests, key=lambda backup: backup.cut):
             for end in filter(None, (*manifest.archived, marked.get(manifest.policy))):
                 folder = hold_folder(manifest.policy, end.hold)
@@ -150,11 +150,11 @@ class RepoScan:
 
     def would_need(self, path: str) -> bool:
         """Returns whether a segment of that name belongs to an archive of the last `mark`."""
-        entry = archived_at(path)
-        return entry is not None and any(follows(entry, base) for base in self._oldest)
+        entry = parse_archive_path(path)
+        return entry is not None and any(is_needed_after(entry, base) for base in self._oldest)
 
     async def mark_unfinished(self, files: Iterable[str]) -> None:
-        """Marks what unfinished runs and shipments have saved, after `take_stock`. They detect damage themselves."""
+        """Marks what unfinished runs and shipments have saved, after `list_target`. They detect damage themselves."""
         for path in files:
             paths = [path]
             if path.startswith("trees/"):
@@ -168,22 +168,22 @@ class RepoScan:
             await self._run(statement, ((needed, "an unfinished backup") for needed in paths))
 
     async def list_archive(self) -> None:
-        """Does the slowest part of `take_stock` in advance. Files archived later never count as unused."""
+        """Does the slowest part of `list_target` in advance. Files archived later never count as unused."""
         await self._list("archive/")
         self._archive_listed = True
 
-    async def take_stock(self) -> None:
+    async def list_target(self) -> None:
         """Lists the target, and records each needed file that is missing."""
         target = self._repository.target
         for folder in _BESIDE_ARCHIVE if self._archive_listed else ("",):
             await self._list(folder)
         async for file in self._select_files("size IS NULL" + " AND path NOT GLOB 'archive/*'" * self._archive_listed):
-            error = unlisted(file.path) if await target.exists(file.path) else missing(file.path)
+            error = make_unlisted_error(file.path) if await target.exists(file.path) else make_missing_error(file.path)
             self._note(error, file.finding(error))
 
-    async def note_condemned(self) -> None:
+    async def recheck_damaged_files(self) -> None:
         """Records the needed files that a content verification found damaged, unless they have been rewritten."""
-        async for file in self.condemned():
+        async for file in self.marked_files():
             await self.check(file)
 
     async def check(self, file: ScannedFile) -> None:
@@ -194,15 +194,15 @@ class RepoScan:
         except (Corrupt, VersionRefused) as error:
             self._note(error, file.finding(error))
 
-    def needed(self, after: str = "") -> AsyncIterator[ScannedFile]:
+    def needed_files(self, after: str = "") -> AsyncIterator[ScannedFile]:
         """Yields the needed files that exist, in order."""
         return self._select_files("first NOT NULL AND size NOT NULL", after)
 
-    def condemned(self) -> AsyncIterator[ScannedFile]:
+    def marked_files(self) -> AsyncIterator[ScannedFile]:
         """Yields the needed files that are marked as damaged or due for deletion."""
         return self._select_files(f"first NOT NULL AND '{CONDEMNED}' || path IN (SELECT path FROM files)")
 
-    def spare(self) -> AsyncIterator[ScannedFile]:
+    def unused_files(self) -> AsyncIterator[ScannedFile]:
         """Yields in order the files that nothing needs."""
         return self._select_files("first IS NULL")
 
@@ -216,7 +216,9 @@ class RepoScan:
         async for files in batches(self._repository.target.files(folder)):
             rows = []
             for file in (entry for entry in files if entry.path != RESERVE and not entry.path.startswith(REACHED)):
-                user = "the repository" if file.path.startswith(_ALWAYS_NEEDED) and number_in(file.path) else None
+                user = (
+                    "the repository" if file.path.startswith(_ALWAYS_NEEDED) and parse_path_number(file.path) else None
+                )
                 rows.append((file.path.encode(errors="replace").decode(), user, file.size))
             await self._run(statement, rows)
 
@@ -224,7 +226,7 @@ class RepoScan:
         """Trusts only an authenticated file, because anyone who can write to the target can create that name."""
         with self._recording_damage():
             if await is_ended(self._repository, manifest):
-                _ = await self._repository.load(numbered("ended", manifest.number))
+                _ = await self._repository.load(numbered_path("ended", manifest.number))
                 return True
         return False
 
@@ -236,7 +238,9 @@ class RepoScan:
                 await self._mark(segments, user)
             whole &= walk.covered >= until
             if walk.hole is not None or walk.covered < promised:
-                hole = walk.hole or missing(f"{shard_folder(base.policy, base.hold, start.shard)}{promised:016x}-*")
+                hole = walk.hole or make_missing_error(
+                    f"{shard_folder(base.policy, base.hold, start.shard)}{promised:016x}-*"
+                )
                 self._note(hole, f"{hole.message} (needed by {user})")
         if whole:
             self._walked.add(base.number)
@@ -248,16 +252,16 @@ class RepoScan:
         starts = {shard_folder(*archive, head.shard): head.position for base in bases[::-1] for head in base.positions}
         control = control_folder(*archive)
         for folder, start in (*starts.items(), (control, oldest.cut)):  # control is last, because segments name it
-            async for listed in batches(archived(self._repository, folder, after=f"{folder}{start:016x}")):
-                entries = [file for file in listed if follows(file, oldest)]
+            async for listed in batches(list_archive_entries(self._repository, folder, after=f"{folder}{start:016x}")):
+                entries = [file for file in listed if is_needed_after(file, oldest)]
                 await self._mark(entries, f"the archive of {oldest.policy}")
                 for entry in entries:
                     if isinstance(entry, ControlEntry):
                         if entry.previous > seen:
-                            self._note(missing(f"{control}{entry.previous:016x}-*"))
+                            self._note(make_missing_error(f"{control}{entry.previous:016x}-*"))
                         seen = entry.stamp
         if (named := self._named.get(archive, 0)) > seen:
-            self._note(missing(f"{control}{named:016x}-*"))
+            self._note(make_missing_error(f"{control}{named:016x}-*"))
 
     async def _mark(self, needers: Sequence[Manifest | Segment | ControlEntry], user: str) -> None:
         repository, parameters = self._repository, [(source.path,) for source in needers]
@@ -275,7 +279,7 @@ class RepoScan:
                 self._note(error, f"{error.message} (needed by {user})")
                 paths.update([what.path, what.tree, what.control] if isinstance(what, Manifest) else [what.path])
 
-        await in_rounds([source for source in needers if source.path not in known], read, self._tick)
+        await process_in_batches([source for source in needers if source.path not in known], read, self._tick)
         update = "first = coalesce(first, ?2), last = ?2"
         statement = f"INSERT INTO files VALUES (?1, ?2, ?2, NULL) ON CONFLICT DO UPDATE SET {update}"
         await self._run(statement, ((path, user) for path in paths))
@@ -283,7 +287,7 @@ class RepoScan:
     async def _list_segment_files(self, segment: Segment) -> list[str]:
         """Returns the files that a segment needs, and remembers which control state snapshot it references."""
         plain, archive = await self._repository.load(segment.path), (segment.policy, segment.hold)
-        self._named[archive] = max(self._named.get(archive, 0), control_before(plain))
+        self._named[archive] = max(self._named.get(archive, 0), read_control_stamp(plain))
         return [*packs_needed(plain), segment.path]
 
     async def _select_files(self, condition: LiteralString, after: str = "") -> AsyncIterator[ScannedFile]:

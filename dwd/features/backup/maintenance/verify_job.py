@@ -17,13 +17,13 @@ from dwd.base.json_form import from_json, to_json
 from dwd.base.quantities import parse_duration
 from dwd.base.units import counted, format_bytes
 from dwd.features.backup.catalogue import repo_lock
-from dwd.features.backup.catalogue.entries import Depth, Outcome, VerifyResult, verify_results, written
+from dwd.features.backup.catalogue.entries import Depth, Outcome, VerifyResult, read_manifest_digests, verify_results
 from dwd.features.backup.catalogue.lookup import open_named, require_repo
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.maintenance.legal_holds import catch_up_locks
-from dwd.features.backup.maintenance.repo_scan import RepoScan, incomplete
+from dwd.features.backup.maintenance.repo_scan import RepoScan, find_incomplete_backups
 from dwd.features.backup.repository.core.damage import MISSING
-from dwd.features.backup.repository.core.values import number_in
+from dwd.features.backup.repository.core.values import parse_path_number
 from dwd.features.backup.repository.inventory import check_file
 from dwd.features.backup.repository.repository import CONDEMNED, RESERVE, Repository
 from dwd.meta.core.fencing import FENCED
@@ -69,7 +69,7 @@ class BackupVerifyKind:
 
     async def run(self, job: RunningJob) -> None:
         repo, depth = job.arguments["repo"], _depth(job.arguments)
-        verdict = await _Verification(self._dr, job).verdict()
+        verdict = await _Verification(self._dr, job).verify()
         await require_repo(self._dr, repo)
         await verify_results(self._dr, repo).put(depth, verdict, fence=job.fence)
         _log.info("verification finished", repo=repo, depth=depth, verdict=verdict.outcome, summary=verdict.summary)
@@ -99,7 +99,7 @@ class _Verification:
         self._due_unix_ms = self._cursor.started_unix_ms + _timeout_seconds(job.arguments) * 1000
         self._listed: list[str] = []
 
-    async def verdict(self) -> VerifyResult:
+    async def verify(self) -> VerifyResult:
         """Runs the verification and returns its result. Retryable errors are raised until the timeout expires."""
         await self._advance(self._cursor)
         outcome = Outcome.SUCCESSFUL
@@ -126,13 +126,15 @@ class _Verification:
     async def _check(self) -> str:
         dr, deep = self._dr, _depth(self._job.arguments) == Depth.CONTENT
         await self._tick()
-        await repo_lock.enter(dr, self._repo, self._job)
+        await repo_lock.acquire_shared(dr, self._repo, self._job)
         repository = await open_named(dr, self._repo)
         scan = RepoScan(repository, self._tick)
-        chain = await scan.take(await written(dr, self._repo), await repo_lock.archive_stamps(dr, self._repo))
+        chain = await scan.scan_all(
+            await read_manifest_digests(dr, self._repo), await repo_lock.archive_stamps(dr, self._repo)
+        )
         if not deep:
-            await scan.note_condemned()
-        self._listed = [*scan.findings.values(), *incomplete(chain)]
+            await scan.recheck_damaged_files()
+        self._listed = [*scan.findings.values(), *find_incomplete_backups(chain)]
         for finding in self._listed:
             _log.warning("repository is damaged", repo=self._repo, finding=finding)
         (files, size), (spare, spare_size) = await scan.total(needed=True), await scan.total(needed=False)
@@ -144,7 +146,9 @@ class _Verification:
             + ", all read" * deep
         )
         if scan.findings and not await repository.target.exists(RESERVE):
-            gone = [number_in(str(error.fields.get("file", ""))) for error in chain.damage if error.code == MISSING]
+            gone = [
+                parse_path_number(str(error.fields.get("file", ""))) for error in chain.damage if error.code == MISSING
+            ]
             forget = "".join(f" --forget b{number}" for number in gone[:NAMED_MAX])
             summary += f"; if a prune was interrupted, run `dwctl backup prune {self._repo}{forget}` to finish it"
         return summary + (f"; unreferenced files: {spare} ({format_bytes(spare_size)})" if spare else "")
@@ -152,8 +156,8 @@ class _Verification:
     async def _read(self, repository: Repository, scan: RepoScan) -> None:
         repo = (await require_repo(self._dr, self._repo)).value
         owned = not repo.read_only and repository.config.owner == self._dr.cluster
-        condemned = {file.path async for file in scan.condemned()}
-        async for file in scan.needed(self._cursor.after):
+        condemned = {file.path async for file in scan.marked_files()}
+        async for file in scan.needed_files(self._cursor.after):
             await self._tick()
             cursor = self._cursor
             try:
@@ -164,7 +168,7 @@ class _Verification:
                     findings = (*cursor.findings, file.finding(error)[:LINE_CHARACTERS_MAX])[:NAMED_MAX]
                     cursor = replace(cursor, damaged=cursor.damaged + 1, findings=findings)
                 if owned:
-                    await repository.condemn(file.path)
+                    await repository.mark_unusable(file.path)
             else:
                 if owned and file.path in condemned:
                     await repository.target.delete(CONDEMNED + file.path)

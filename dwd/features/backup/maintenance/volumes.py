@@ -21,8 +21,8 @@ from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import KIB, format_bytes
 from dwd.features.backup.maintenance.repo_scan import RepoScan
-from dwd.features.backup.repository.core.damage import damaged
-from dwd.features.backup.repository.core.keys import HEAD, SIGNATURE_BYTES, verified
+from dwd.features.backup.repository.core.damage import make_damaged_error
+from dwd.features.backup.repository.core.keys import HEAD, SIGNATURE_BYTES, verify_signed_file
 from dwd.features.backup.repository.inventory import check_bytes
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
@@ -64,7 +64,7 @@ async def export_volumes(repository: Repository, to: Path, volume_bytes: int, *,
     """Yields each volume once it is written and read back. Raises AlreadyExists, InvalidArgument, Corrupt."""
     await require_empty(DirectoryTarget(to))
     scan = RepoScan(repository)
-    chain = await scan.take({})
+    chain = await scan.scan_all({})
     for finding in scan.findings.values():
         raise Corrupt(
             "backup.export_damaged", finding, hint="repair the backup, or remove it with `dwctl backup prune --forget`"
@@ -101,7 +101,7 @@ async def import_volume(volume: Repository, to: Target | None) -> tuple[Inventor
     Returns its inventory, and the volumes that the destination still lacks. Raises Corrupt, AlreadyExists.
     """
     listed = await volume.target.get(INVENTORY)
-    verified(volume.key.public, INVENTORY, HEAD + listed + await volume.target.get(SIGNATURE))
+    verify_signed_file(volume.key.public, INVENTORY, HEAD + listed + await volume.target.get(SIGNATURE))
     inventory = from_json(Inventory, listed)
     receipts = f"imports/{inventory.export}/"
     if to is not None and not await to.exists(f"{receipts}begun"):
@@ -133,7 +133,7 @@ async def require_empty(target: Target) -> None:
 async def _split_into_volumes(scan: RepoScan, volume_bytes: int) -> AsyncIterator[list[str]]:
     paths: list[str] = []
     used = VOLUME_OVERHEAD_BYTES
-    async for file in scan.needed():
+    async for file in scan.needed_files():
         size = file.size + FILE_OVERHEAD_BYTES
         if VOLUME_OVERHEAD_BYTES + size > volume_bytes:
             message = f"{file.path} requires a volume size of at least {format_bytes(VOLUME_OVERHEAD_BYTES + size)}"
@@ -151,11 +151,11 @@ async def _split_into_volumes(scan: RepoScan, volume_bytes: int) -> AsyncIterato
 async def _read_verified(volume: Repository, item: Item) -> bytes:
     stored = await volume.target.get(item.path)
     if hashlib.sha256(stored).hexdigest() != item.sha256:
-        raise damaged(item.path, "does not match the inventory")
+        raise make_damaged_error(item.path, "does not match the inventory")
     return stored
 
 
 async def _copy(to: Target, path: str, stored: bytes) -> None:
     await to.put(path, [stored])
     if await to.get(path) != stored:
-        raise damaged(path, "differs from the source when read back from the destination")
+        raise make_damaged_error(path, "differs from the source when read back from the destination")

@@ -7,17 +7,17 @@ from collections.abc import AsyncIterator, Mapping
 
 from dwd.base.errors import Corrupt
 from dwd.base.ids import Stamp
-from dwd.features.backup.repository.core.damage import missing
+from dwd.features.backup.repository.core.damage import make_missing_error
 from dwd.features.backup.repository.core.rows import Row
 from dwd.features.backup.repository.core.segments import (
     ControlEntry,
     Segment,
-    archived_at,
     control_folder,
     decode_segment,
+    parse_archive_path,
     shard_folder,
 )
-from dwd.features.backup.repository.core.values import ArchiveEnd, Manifest, ShardPosition, numbered
+from dwd.features.backup.repository.core.values import ArchiveEnd, Manifest, ShardPosition, numbered_path
 from dwd.features.backup.repository.repository import Repository
 from dwd.runtime.concurrency import for_each_concurrent
 
@@ -43,13 +43,13 @@ class SegmentWalk:
         """Yields the segments with new changes, and the one whose watermark establishes `covered`."""
         furthest = None
         async for path in self._list_paths():
-            segment = archived_at(path)
+            segment = parse_archive_path(path)
             if self.covered >= until:
                 break
             if not isinstance(segment, Segment):
                 continue
             if segment.after > self._position:
-                self.hole = self.hole or missing(f"{self._folder}{segment.after:016x}-*")
+                self.hole = self.hole or make_missing_error(f"{self._folder}{segment.after:016x}-*")
                 continue
             if segment.watermark > self.covered:
                 self.covered, furthest = segment.watermark, segment
@@ -83,10 +83,12 @@ def archive_ends(shipped: Mapping[str, int], policy: str) -> tuple[ArchiveEnd, .
 
 async def is_ended(repository: Repository, manifest: Manifest) -> bool:
     """Returns whether a prune has dropped the changes archived after this backup."""
-    return await repository.target.exists(numbered("ended", manifest.number))
+    return await repository.target.exists(numbered_path("ended", manifest.number))
 
 
-async def reach(repository: Repository, manifest: Manifest, until: Stamp = FOR_EVER) -> tuple[Stamp, list[Corrupt]]:
+async def find_archive_end(
+    repository: Repository, manifest: Manifest, until: Stamp = FOR_EVER
+) -> tuple[Stamp, list[Corrupt]]:
     """Returns the last stamp up to `until` that the archive covers from this manifest on, and the holes that end it."""
     if await is_ended(repository, manifest):
         return manifest.cut, []
@@ -103,7 +105,7 @@ async def read_segment(repository: Repository, segment: Segment) -> tuple[list[s
     return await asyncio.to_thread(decode_segment, await repository.load(segment.path))
 
 
-async def loaded(repository: Repository, segments: AsyncIterator[Segment]) -> AsyncIterator[bytes]:
+async def load_segments(repository: Repository, segments: AsyncIterator[Segment]) -> AsyncIterator[bytes]:
     """Yields the contents of segments in their order, and reads a few of them at a time."""
     contents: dict[str, bytes] = {}
 
@@ -124,11 +126,11 @@ async def control_paths(repository: Repository, manifest: Manifest, stamp: Stamp
     following = []
     folder, path, since = control_folder(manifest.policy, manifest.hold), manifest.control, manifest.cut
     async for file in repository.target.files(folder, after=f"{folder}{manifest.cut + 1:016x}"):
-        if isinstance(entry := archived_at(file.path), ControlEntry):
+        if isinstance(entry := parse_archive_path(file.path), ControlEntry):
             if entry.stamp > stamp:
                 named, following = max(named, entry.previous), [entry.path]
                 break
             path, since = entry.path, entry.stamp
     if named > since:
-        raise missing(f"{folder}{named:016x}-*")
+        raise make_missing_error(f"{folder}{named:016x}-*")
     return [path, *following]

@@ -23,7 +23,7 @@ from dwd.features.backup.repository.core.packs import (
     PACK_BYTES,
     BlobPlace,
     pack_head,
-    places_in,
+    read_pack_table,
 )
 from dwd.features.backup.repository.repository import CONDEMNED, READS_AT_ONCE, READS_AT_ONCE_MAX, Repository
 from dwd.runtime.request_window import RequestWindow
@@ -61,7 +61,7 @@ class BlobWriter:
         """Counts these packs as absent from now on."""
         self._avoided = frozenset(packs)
 
-    async def lacking(self, blobs: Collection[bytes]) -> set[bytes]:
+    async def find_missing(self, blobs: Collection[bytes]) -> set[bytes]:
         """Returns the blobs that are neither stored nor buffered."""
         if self._stale and blobs:
             async with self._lock:
@@ -77,7 +77,7 @@ class BlobWriter:
         if len(data) > BLOB_BYTES_MAX or len(blob) > BLOB_NAME_BYTES_MAX:
             raise InvalidArgument("repository.too_large", "a blob or its name is too large for a pack")
         salt = secrets.token_bytes(SALT_BYTES)
-        box = await asyncio.to_thread(self._repository.key.box, data, context=BLOB_CONTEXT + blob, salt=salt)
+        box = await asyncio.to_thread(self._repository.key.encrypt, data, context=BLOB_CONTEXT + blob, salt=salt)
         while self._open.size >= PACK_BYTES or len(self._open.boxes) >= BLOBS_MAX:
             await self._upload_next()
         self._open.boxes[blob] = box
@@ -160,6 +160,6 @@ class BlobWriter:
         key = self._repository.key
         path, head = await asyncio.to_thread(pack_head, key, pack.boxes, secrets.token_bytes(SALT_BYTES))
         _ = await self._repository.target.put(path, [head, *pack.boxes.values()])
-        await self._repository.index.note(await asyncio.to_thread(places_in, key, path, head))
+        await self._repository.index.note(await asyncio.to_thread(read_pack_table, key, path, head))
         self._remember(path, present=True)
         self.written_bytes += len(head) + pack.size

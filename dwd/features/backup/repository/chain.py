@@ -22,9 +22,9 @@ from itertools import pairwise
 from dwd.base.errors import Busy, Corrupt, DwError, NoSpace, PermissionDenied, StorageFailed, VersionRefused
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
-from dwd.features.backup.repository.core.damage import damaged, unlisted
-from dwd.features.backup.repository.core.keys import SALT_BYTES, verified
-from dwd.features.backup.repository.core.values import ArchiveEnd, Manifest, Stub, number_in, numbered
+from dwd.features.backup.repository.core.damage import make_damaged_error, make_unlisted_error
+from dwd.features.backup.repository.core.keys import SALT_BYTES, verify_signed_file
+from dwd.features.backup.repository.core.values import ArchiveEnd, Manifest, Stub, numbered_path, parse_path_number
 from dwd.features.backup.repository.repository import Repository
 
 TRIES_MAX = 32
@@ -61,7 +61,7 @@ async def read_chain(repository: Repository, *, stubs: bool = True, newest: int 
             damage.append(error)
             continue
         if before[0] == number - 1 and before[1] and link.previous not in {"", before[1]}:
-            damage.append(damaged(paths[number - 1], f"does not match the predecessor recorded in {path}"))
+            damage.append(make_damaged_error(paths[number - 1], f"does not match the predecessor recorded in {path}"))
         before = (number, digest)
         if isinstance(link, Manifest):
             manifests.append(link)
@@ -71,7 +71,7 @@ async def read_chain(repository: Repository, *, stubs: bool = True, newest: int 
 async def read_link(repository: Repository, path: str) -> tuple[Manifest | Stub, str]:
     """Returns a manifest or a stub, and the digest that the next manifest holds."""
     stored = await repository.target.get(path, 0, LINK_BYTES_MAX)
-    plain = repository.key.unseal(path, verified(repository.key.public, path, stored))
+    plain = repository.key.unseal(path, verify_signed_file(repository.key.public, path, stored))
     if path.startswith("stubs/"):
         stub = from_json(Stub, plain)
         return stub, stub.digest
@@ -104,9 +104,9 @@ async def append(repository: Repository, draft: Manifest, known: int = 0) -> Man
     )
 
 
-async def retire(repository: Repository, number: int) -> None:
+async def replace_with_stub(repository: Repository, number: int) -> None:
     """Replaces a manifest by its stub. It can be repeated. The files that the manifest named stay."""
-    path, stub = numbered("manifests", number), numbered("stubs", number)
+    path, stub = numbered_path("manifests", number), numbered_path("stubs", number)
     if not await repository.target.exists(stub):
         link, digest = await read_link(repository, path)
         _ = await _put(repository, Stub(number=number, previous=link.previous, digest=digest))
@@ -114,9 +114,9 @@ async def retire(repository: Repository, number: int) -> None:
     await repository.target.delete(path)
 
 
-async def retire_without_room(repository: Repository, number: int) -> None:
+async def delete_then_stub(repository: Repository, number: int) -> None:
     """Deletes a manifest first, to make room for its stub. Until a stub is written, the chain has a hole there."""
-    path, stub = numbered("manifests", number), Stub(number=number, previous="", digest="")
+    path, stub = numbered_path("manifests", number), Stub(number=number, previous="", digest="")
     with suppress(Corrupt, VersionRefused):
         link, digest = await read_link(repository, path)
         stub = Stub(number=number, previous=link.previous, digest=digest)
@@ -125,7 +125,7 @@ async def retire_without_room(repository: Repository, number: int) -> None:
         _ = await _put(repository, stub)
 
 
-async def give_up(repository: Repository, number: int) -> None:
+async def stub_lost_manifest(repository: Repository, number: int) -> None:
     """Writes a stub without digests for a manifest that is lost or damaged."""
     _ = await _put(repository, Stub(number=number, previous="", digest=""))
 
@@ -142,7 +142,7 @@ async def _find_paths(repository: Repository, newest: int) -> tuple[dict[int, st
     for low, high in pairwise(numbers):
         for number in range(low + 1, min(high, low + 1 + HOLE_NUMBERS_MAX)):
             path = await _probe_number(repository, number)
-            paths[number] = path or numbered("manifests", number)
+            paths[number] = path or numbered_path("manifests", number)
             hidden += [number] if path else []
     number = numbers[-1]
     while path := await _probe_number(repository, number):
@@ -150,17 +150,17 @@ async def _find_paths(repository: Repository, newest: int) -> tuple[dict[int, st
         hidden.append(number)
         number += 1
     again = await _list_paths(repository) if hidden else {}  # they may just have been written
-    return paths, [unlisted(paths[number]) for number in hidden if number not in again]
+    return paths, [make_unlisted_error(paths[number]) for number in hidden if number not in again]
 
 
 async def _list_paths(repository: Repository) -> dict[int, str]:
     paths = [file.path for folder in ("manifests/", "stubs/") async for file in repository.target.files(folder)]
-    return {number: path for path in paths if (number := number_in(path))}
+    return {number: path for path in paths if (number := parse_path_number(path))}
 
 
 async def _probe_number(repository: Repository, number: int) -> str:
     for folder in ("stubs", "manifests"):
-        if await repository.target.exists(path := numbered(folder, number)):
+        if await repository.target.exists(path := numbered_path(folder, number)):
             return path
     return ""
 
@@ -173,7 +173,7 @@ async def mark_end(repository: Repository, policy: str, end: ArchiveEnd, former:
             await repository.target.delete(_marker_path(policy, former))
 
 
-async def marked_ends(repository: Repository) -> dict[str, ArchiveEnd]:
+async def read_end_markers(repository: Repository) -> dict[str, ArchiveEnd]:
     """Returns the highest marker of each policy, if it is authentic and has not just been replaced."""
     files, ends = repository.target.files(REACHED), dict[str, ArchiveEnd]()
     highest = {match[1]: match async for file in files if (match := _MARKER.fullmatch(file.path))}
@@ -187,7 +187,7 @@ async def marked_ends(repository: Repository) -> dict[str, ArchiveEnd]:
 async def sweep_markers(repository: Repository) -> None:
     """Deletes the markers that earlier writers have left."""
     with suppress(PermissionDenied, StorageFailed):
-        for policy, end in (await marked_ends(repository)).items():
+        for policy, end in (await read_end_markers(repository)).items():
             async for file in repository.target.files(f"{REACHED}{policy}/"):
                 if file.path < _marker_path(policy, end) and _MARKER.fullmatch(file.path):
                     await repository.target.delete(file.path)

@@ -11,10 +11,10 @@ import asyncio
 from collections.abc import AsyncIterator
 
 from dwd.features.backup.repository.archive import read_segment
-from dwd.features.backup.repository.core.damage import damaged
-from dwd.features.backup.repository.core.keys import RepositoryKey, verified
-from dwd.features.backup.repository.core.packs import BLOB_CONTEXT, places_in
-from dwd.features.backup.repository.core.segments import ControlEntry, Segment, archived_at
+from dwd.features.backup.repository.core.damage import make_damaged_error
+from dwd.features.backup.repository.core.keys import RepositoryKey, verify_signed_file
+from dwd.features.backup.repository.core.packs import BLOB_CONTEXT, read_pack_table
+from dwd.features.backup.repository.core.segments import ControlEntry, Segment, parse_archive_path
 from dwd.features.backup.repository.core.values import Manifest
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository
@@ -31,16 +31,16 @@ async def files_of(repository: Repository, what: Manifest | Segment | ControlEnt
     return [what.path]
 
 
-async def archived(
+async def list_archive_entries(
     repository: Repository, folder: str = "archive/", *, after: str = ""
 ) -> AsyncIterator[Segment | ControlEntry]:
     """Yields a folder of the archive in the order of its paths."""
     async for file in repository.target.files(folder, after=after):
-        if (entry := archived_at(file.path)) is not None:
+        if (entry := parse_archive_path(file.path)) is not None:
             yield entry
 
 
-def follows(entry: Segment | ControlEntry, manifest: Manifest) -> bool:
+def is_needed_after(entry: Segment | ControlEntry, manifest: Manifest) -> bool:
     """Returns whether a restore from this manifest to a later stamp may need the entry."""
     if (entry.policy, entry.hold) != (manifest.policy, manifest.hold):
         return False
@@ -60,13 +60,13 @@ async def check_file(repository: Repository, path: str) -> int:
 def check_bytes(key: RepositoryKey, path: str, stored: bytes) -> None:
     """Raises Corrupt or VersionRefused unless the repository wrote these bytes under this path."""
     if path.startswith(("config/", "manifests/", "stubs/")):
-        _ = verified(key.public, path, stored)
+        _ = verify_signed_file(key.public, path, stored)
     elif path.startswith("packs/"):
         end = 0
-        for place in places_in(key, path, stored):
+        for place in read_pack_table(key, path, stored):
             end = place.offset + place.length
-            _ = key.unbox(path, memoryview(stored)[place.offset : end], context=BLOB_CONTEXT + place.blob)
+            _ = key.decrypt(path, memoryview(stored)[place.offset : end], context=BLOB_CONTEXT + place.blob)
         if end != len(stored):
-            raise damaged(path, "has unexpected trailing bytes")
+            raise make_damaged_error(path, "has unexpected trailing bytes")
     else:
         _ = key.unseal(path, stored)

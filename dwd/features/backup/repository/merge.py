@@ -7,17 +7,17 @@ from bisect import bisect_right
 from collections.abc import AsyncIterator
 from operator import itemgetter
 
-from dwd.features.backup.repository.core.pages import overlaid
+from dwd.features.backup.repository.core.pages import apply_row_changes
 from dwd.features.backup.repository.core.rows import Row
 from dwd.features.backup.repository.spool import Spool
 
 _KEY = itemgetter(0)
 
 
-async def merged(rows: list[Row], changes: Spool, after: bytes, last: bytes) -> AsyncIterator[list[Row]]:
+async def merge_changes(rows: list[Row], changes: Spool, after: bytes, last: bytes) -> AsyncIterator[list[Row]]:
     """Yields batches of rows with the changes applied, for the sort keys above `after` and up to `last`."""
     while batch := await changes.batch(after, last):
-        yield await asyncio.to_thread(overlaid, _between(rows, after, batch[-1][0]), batch)
+        yield await asyncio.to_thread(apply_row_changes, _between(rows, after, batch[-1][0]), batch)
         after = batch[-1][0]
     if rest := _between(rows, after, last):
         yield rest

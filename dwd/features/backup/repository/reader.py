@@ -18,11 +18,18 @@ from dwd.base.json_form import from_json
 from dwd.base.units import format_instant
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.core.saved_control import SavedControl
-from dwd.features.backup.repository.archive import FOR_EVER, SegmentWalk, control_paths, is_ended, loaded, reach
+from dwd.features.backup.repository.archive import (
+    FOR_EVER,
+    SegmentWalk,
+    control_paths,
+    find_archive_end,
+    is_ended,
+    load_segments,
+)
 from dwd.features.backup.repository.chain import read_chain, read_link
-from dwd.features.backup.repository.core.damage import damaged
-from dwd.features.backup.repository.core.segments import control_before, decode_segment
-from dwd.features.backup.repository.core.values import Gap, Manifest, Tree, Window, number_in, numbered
+from dwd.features.backup.repository.core.damage import make_damaged_error
+from dwd.features.backup.repository.core.segments import decode_segment, read_control_stamp
+from dwd.features.backup.repository.core.values import Gap, Manifest, Tree, Window, numbered_path, parse_path_number
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.spool import Spool
 from dwd.features.backup.repository.view import View
@@ -45,8 +52,8 @@ class Reader:
     async def manifest(self, backup: str) -> Manifest:
         """Returns the backup with an id such as b17. Raises NotFound, and Corrupt if it was lost."""
         number = int(match[1]) if (match := re.fullmatch(r"b([0-9]{1,10})", backup)) else 0
-        path, target = numbered("manifests", number), self.repository.target
-        if await target.exists(numbered("stubs", number)):
+        path, target = numbered_path("manifests", number), self.repository.target
+        if await target.exists(numbered_path("stubs", number)):
             raise NotFound("repository.pruned", f"backup {backup} was pruned", hint=_HINT)
         if await target.exists(path) or 0 < number <= (await read_chain(self.repository, stubs=False)).newest:
             link, _ = await read_link(self.repository, path)
@@ -63,7 +70,7 @@ class Reader:
         windows: list[Window] = []
         for index, manifest in enumerate(manifests, 1):
             following = [backup.cut for backup in manifests[index : index + 1] if backup.policy == manifest.policy]
-            last, _ = await reach(self.repository, manifest, min(following, default=FOR_EVER))
+            last, _ = await find_archive_end(self.repository, manifest, min(following, default=FOR_EVER))
             window = Window(policy=manifest.policy, scope=manifest.scope, first=manifest.cut, last=last)
             if windows and (windows[-1].policy, windows[-1].scope, windows[-1].last) == (
                 window.policy,
@@ -86,7 +93,7 @@ class Reader:
         """Returns the pages of a backup, checked against its Merkle root."""
         tree = await self.repository.tree(manifest.tree)
         if await asyncio.to_thread(lambda: tree.merkle_root) != manifest.merkle_root:
-            raise damaged(manifest.tree, f"does not match the Merkle root in {manifest.path}")
+            raise make_damaged_error(manifest.tree, f"does not match the Merkle root in {manifest.path}")
         return tree
 
     async def view(self, manifest: Manifest, stamp: Stamp | None = None) -> View:
@@ -101,10 +108,10 @@ class Reader:
         if stamp > manifest.cut:
             for start in manifest.positions:
                 walk = SegmentWalk(self.repository, manifest, start)
-                async for plain in loaded(self.repository, walk.segments(stamp)):
+                async for plain in load_segments(self.repository, walk.segments(stamp)):
                     needed, rows = await asyncio.to_thread(decode_segment, plain)
-                    if named < control_before(plain) <= stamp:
-                        named = control_before(plain)
+                    if named < read_control_stamp(plain) <= stamp:
+                        named = read_control_stamp(plain)
                     packs.update(needed)
                     await changes.put(row for row in rows if manifest.cut < row[0] <= stamp)
                 if walk.covered < stamp:
@@ -135,7 +142,7 @@ class Reader:
                 errors.append(error)
         if stamp_ms(Stamp(stamp + 1)) > stamp_ms(stamp):
             for manifest in _newest_per_policy(earlier):
-                end, holes = await reach(self.repository, manifest, stamp)
+                end, holes = await find_archive_end(self.repository, manifest, stamp)
                 if end < stamp and stamp_ms(end) == stamp_ms(stamp) and not holes:
                     return await self.view(manifest, end)
         raise next(iter([*errors, *chain.damage]), _not_covered("no backup of this scope is old enough"))
@@ -149,11 +156,11 @@ class Reader:
             max((backup.number for backup in candidates), default=0),
         )
         for error in chain.damage:
-            if (number := number_in(str(error.fields.get("file", "")))) > newest and number not in sound:
+            if (number := parse_path_number(str(error.fields.get("file", "")))) > newest and number not in sound:
                 raise error
         if not candidates:
             raise NotFound("repository.no_such_backup", "the repository has no backup of this scope", hint=_HINT)
-        reaches = [(backup, *await reach(self.repository, backup)) for backup in candidates]
+        reaches = [(backup, *await find_archive_end(self.repository, backup)) for backup in candidates]
         manifest, stamp, holes = max(reaches, key=lambda entry: entry[1])
         if holes:
             earlier = f"a time before {_format_stamp(stamp)} or to backup {manifest.id}"
@@ -178,7 +185,7 @@ async def named_key_states(reader: Reader, manifest: Manifest) -> dict[str, Stan
     for last in {(backup.cluster, backup.policy): backup for backup in await reader.manifests()}.values():
         if last.number != own.number:
             with suppress(Corrupt, NotFound, VersionRefused):
-                states.append(await read_states(last, (await reach(repository, last))[0]))
+                states.append(await read_states(last, (await find_archive_end(repository, last))[0]))
     return {name: state for _, keys in sorted(states, key=lambda entry: entry[0]) for name, state in keys}
 
 

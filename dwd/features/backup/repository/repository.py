@@ -34,7 +34,7 @@ from dwd.base.errors import (
 )
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import KIB
-from dwd.features.backup.repository.core.damage import damaged, missing
+from dwd.features.backup.repository.core.damage import make_damaged_error, make_missing_error
 from dwd.features.backup.repository.core.keys import (
     HEAD,
     KEY_BYTES,
@@ -43,12 +43,12 @@ from dwd.features.backup.repository.core.keys import (
     RepositoryKey,
     body_of,
     fingerprint_of,
-    verified,
+    verify_signed_file,
 )
-from dwd.features.backup.repository.core.packs import BlobPlace, head_bytes, places_in
+from dwd.features.backup.repository.core.packs import BlobPlace, head_bytes, read_pack_table
 from dwd.features.backup.repository.core.pages import decode_page
 from dwd.features.backup.repository.core.rows import Row
-from dwd.features.backup.repository.core.values import Config, Recipient, Tree, number_in, numbered
+from dwd.features.backup.repository.core.values import Config, Recipient, Tree, numbered_path, parse_path_number
 from dwd.features.backup.repository.identities import Identity, wrap
 from dwd.features.backup.repository.spool import ScratchDatabase
 from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, Target
@@ -85,9 +85,9 @@ class Repository:
         known = self.config
         newest = await read_config(self.target)
         if newest.public != self.key.public:
-            raise damaged(newest.path, "belongs to another repository")
+            raise make_damaged_error(newest.path, "belongs to another repository")
         if newest.generation < known.generation:
-            raise missing(known.path)
+            raise make_missing_error(known.path)
         self.config = newest
         return newest
 
@@ -109,7 +109,7 @@ class Repository:
                 await self.release_reserve()
                 await self._configure(replace(config, owner=cluster))
 
-    async def keep_reserve(self) -> None:
+    async def reserve_space(self) -> None:
         """Reserves space, if there is any, for the small files that a prune or takeover writes."""
         if not await self.target.exists(RESERVE):
             with suppress(NoSpace, PermissionDenied):
@@ -121,7 +121,7 @@ class Repository:
             with suppress(PermissionDenied):
                 await self.target.delete(RESERVE)
 
-    async def rename_from_now(self, cluster: str) -> None:
+    async def start_generation(self, cluster: str) -> None:
         """Starts a generation in which content-addressed files get new names. Raises as `check_owner`, and Conflict."""
         await self.check_owner(cluster)
         await self._configure(self.config)
@@ -160,12 +160,12 @@ class Repository:
                 return 0
         return len(sealed)
 
-    async def condemn(self, path: str) -> None:
+    async def mark_unusable(self, path: str) -> None:
         """Marks a pack or a page, so that no later backup builds on it. Readers still use what is sound in it."""
         if path.startswith(("packs/", "pages/")):
             _ = await self.store(CONDEMNED + path, b"")
 
-    async def condemned(self) -> set[str]:
+    async def list_unusable(self) -> set[str]:
         return {file.path.removeprefix(CONDEMNED) async for file in self.target.files(CONDEMNED)}
 
     async def tree(self, path: str) -> Tree:
@@ -251,10 +251,10 @@ async def open_repository(target: Target, key: Identity | bytes, *, scratch: Pat
 
 async def read_config(target: Target) -> Config:
     """Returns the newest configuration, which needs no key. Raises NotFound, Corrupt, VersionRefused."""
-    generation = max([number_in(file.path) async for file in target.files("config/")], default=0)
-    while await target.exists(numbered("config", generation + 1)):
+    generation = max([parse_path_number(file.path) async for file in target.files("config/")], default=0)
+    while await target.exists(numbered_path("config", generation + 1)):
         generation += 1
-    path = numbered("config", generation or 1)
+    path = numbered_path("config", generation or 1)
     if not generation:
         hint = "check the location; a directory must be mounted on every node"
         raise NotFound(
@@ -264,8 +264,8 @@ async def read_config(target: Target) -> Config:
     try:
         config = from_json(Config, bytes(body_of(path, stored)[:-SIGNATURE_BYTES]))
     except Corrupt:
-        raise damaged(path) from None
-    _ = verified(config.public, path, stored)
+        raise make_damaged_error(path) from None
+    _ = verify_signed_file(config.public, path, stored)
     return config
 
 
@@ -323,7 +323,7 @@ class Index:
 
         await self._database.run(write)
 
-    async def learn(self, packs: Collection[str]) -> list[DwError]:
+    async def index_packs(self, packs: Collection[str]) -> list[DwError]:
         """Indexes the packs that are not yet known, and returns errors for the damaged ones."""
         damage: list[DwError] = []
 
@@ -347,16 +347,16 @@ class Index:
         async for file in self._target.files("packs/"):
             packs.append(file.path)
             if len(packs) == PACKS_AT_ONCE:
-                _ = await self.learn(packs)
+                _ = await self.index_packs(packs)
                 packs = []
-        _ = await self.learn(packs)
+        _ = await self.index_packs(packs)
 
     async def table(self, pack: str) -> list[BlobPlace]:
         """Reads a pack's table from the target. Raises Corrupt, VersionRefused."""
         head = await self._target.get(pack, 0, FIRST_READ_BYTES)
         if (wanted := head_bytes(pack, head)) > len(head):
             head = await self._target.get(pack, 0, wanted)
-        return await asyncio.to_thread(places_in, self._key, pack, head)
+        return await asyncio.to_thread(read_pack_table, self._key, pack, head)
 
 
 @lru_cache(maxsize=INDEXES_KEPT_MAX)

@@ -18,7 +18,7 @@ from dwd.base.crypto_policy import SYMMETRIC_KEY_BYTES
 from dwd.base.errors import StorageFailed
 from dwd.base.units import MIB
 from dwd.features.backup.repository.core.rows import Row
-from dwd.runtime.system_errors import translated
+from dwd.runtime.system_errors import translate_os_error
 
 BATCH_BYTES = 2 * MIB
 END = b"\xff"
@@ -49,7 +49,7 @@ class ScratchDatabase:
                 result = work(connection)
                 _ = connection.execute("COMMIT")
             except OSError as error:
-                raise translated(error, f"writing to {self._directory}") from error
+                raise translate_os_error(error, f"writing to {self._directory}") from error
             except apsw.Error as error:
                 message = f"temporary table in {self._directory} failed: {error}"
                 raise StorageFailed(

@@ -11,11 +11,11 @@ from dwd.base.errors import Corrupt, DwError
 from dwd.base.ids import Stamp
 from dwd.features.backup.core.saved import SavedBlock, SavedVersion, Scope, VersionName
 from dwd.features.backup.repository.core.content_root import EMPTY_ROOT, content_root
-from dwd.features.backup.repository.core.damage import damaged
+from dwd.features.backup.repository.core.damage import make_damaged_error
 from dwd.features.backup.repository.core.packs import BLOB_CONTEXT, BlobPlace
 from dwd.features.backup.repository.core.rows import Row, decode_row, sort_key, sort_prefix
 from dwd.features.backup.repository.core.values import Manifest, Page, Tree
-from dwd.features.backup.repository.merge import merged
+from dwd.features.backup.repository.merge import merge_changes
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.spool import END, Spool
 
@@ -92,13 +92,15 @@ class View:
         nearby = {pack for page in self._pages if page.path in self._kept for pack in page.packs}
         for packs in (nearby, self._packs):
             async with self._index_lock:
-                unreadable += await index.learn(packs)
+                unreadable += await index.index_packs(packs)
             if (data := await self._read_indexed(block, failed)) is not None:
                 return data
         await index.refresh()
         if (data := await self._read_indexed(block, failed)) is not None:
             return data
-        nowhere = damaged(self.manifest.path, f"references blob {block.blob.hex()}, which is not in any pack")
+        nowhere = make_damaged_error(
+            self.manifest.path, f"references blob {block.blob.hex()}, which is not in any pack"
+        )
         raise next(iter([*failed.values(), *unreadable]), nowhere)
 
     async def _read_indexed(self, block: SavedBlock, failed: dict[str, DwError]) -> bytes | None:
@@ -112,9 +114,11 @@ class View:
         return None
 
     def _opened(self, place: BlobPlace, box: bytes, block: SavedBlock) -> bytes:
-        data = self._repository.key.unbox(place.pack, box, context=BLOB_CONTEXT + block.blob)
+        data = self._repository.key.decrypt(place.pack, box, context=BLOB_CONTEXT + block.blob)
         if (len(data), crc32c(data)) != (block.length, block.crc32c):
-            raise damaged(place.pack, f"has data for blob {block.blob.hex()} that does not match the object version")
+            raise make_damaged_error(
+                place.pack, f"has data for blob {block.blob.hex()} that does not match the object version"
+            )
         return data
 
     async def _batches(self, after: bytes, last: bytes) -> AsyncIterator[list[SavedVersion]]:
@@ -122,7 +126,7 @@ class View:
         while after < last:
             page = self._pages[index] if index < len(self._pages) and self._pages[index].first <= last else None
             rows, end = ([], last) if page is None else (await self._rows(page), min(last, page.last))
-            async for batch in merged(rows, self._changes, after, end):
+            async for batch in merge_changes(rows, self._changes, after, end):
                 yield await asyncio.to_thread(_decode_rows, batch)
             after, index = end, index + 1
 

@@ -26,19 +26,19 @@ from dwd.features.backup.core.saved import SavedChange, SavedVersion, Scope
 from dwd.features.backup.repository.blobs import BlobWriter
 from dwd.features.backup.repository.chain import append
 from dwd.features.backup.repository.core.content_root import content_root, sum_of_roots
-from dwd.features.backup.repository.core.damage import damaged, missing
+from dwd.features.backup.repository.core.damage import make_damaged_error, make_missing_error
 from dwd.features.backup.repository.core.pages import PAGE_BYTES, cut_pages, encode_page
 from dwd.features.backup.repository.core.rows import Row, decode_row, encode_row, sort_key
 from dwd.features.backup.repository.core.segments import (
     ControlEntry,
     Segment,
-    archived_at,
     control_folder,
     encode_segment,
     hold_folder,
+    parse_archive_path,
 )
-from dwd.features.backup.repository.core.values import ArchiveEnd, Manifest, Page, ShardPosition, Tree, numbered
-from dwd.features.backup.repository.merge import merged
+from dwd.features.backup.repository.core.values import ArchiveEnd, Manifest, Page, ShardPosition, Tree, numbered_path
+from dwd.features.backup.repository.merge import merge_changes
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.spool import END, Spool
 from dwd.runtime.concurrency import for_each_concurrent
@@ -102,9 +102,9 @@ class Writer:
         pages, packs = [page.path for page in state.pages], state.packs
         await self._check_present("pages/", pages)
         await self._check_present("packs/", packs)
-        for path in (await self.repository.condemned()).intersection([*pages, *packs]):
+        for path in (await self.repository.list_unusable()).intersection([*pages, *packs]):
             if path.startswith("packs/"):
-                raise damaged(path, "was marked as damaged by a verification")
+                raise make_damaged_error(path, "was marked as damaged by a verification")
             _ = await self.repository.load(path)  # a base writes a damaged page anew under its name
         await self.repository.check_owner(self._cluster)
         draft = Manifest(
@@ -157,7 +157,7 @@ class Writer:
         """Archives the control state as of `stamp`. Later segments reference it, so that its loss is detected."""
         previous = Stamp(0)
         async for file in self.repository.target.files(control_folder(policy, hold)):
-            if isinstance(entry := archived_at(file.path), ControlEntry) and entry.stamp < stamp:
+            if isinstance(entry := parse_archive_path(file.path), ControlEntry) and entry.stamp < stamp:
                 previous = entry.stamp
         path = ControlEntry(policy=policy, hold=hold, stamp=stamp, previous=previous).path
         await self._check_still_owner()
@@ -179,7 +179,7 @@ class Writer:
 
     async def _check_still_owner(self) -> None:
         known, target = self.repository.config, self.repository.target
-        if known.owner != self._cluster or await target.exists(numbered("config", known.generation + 1)):
+        if known.owner != self._cluster or await target.exists(numbered_path("config", known.generation + 1)):
             await self.repository.check_owner(self._cluster)
 
     async def _check_present(self, folder: str, paths: list[str]) -> None:
@@ -188,7 +188,7 @@ class Writer:
             unseen.discard(file.path)
         for path in sorted(unseen):
             if not await self.repository.target.exists(path):
-                raise missing(path)
+                raise make_missing_error(path)
 
     def _locked_until(self, stamp: Stamp) -> int:
         days = self.repository.config.lock_days
@@ -248,7 +248,7 @@ class Draft:
                 pages.append(page)
             else:
                 rows = [] if page is None else await self._repository.rows(page.path)
-                async for batch in merged(rows, self._changes, after, last):
+                async for batch in merge_changes(rows, self._changes, after, last):
                     closed, rest = await asyncio.to_thread(cut_pages, rest + batch, self._page_bytes)
                     waiting += closed
                     if len(waiting) >= CALLS_AT_ONCE:
@@ -286,7 +286,7 @@ def _build_page(rows: Sequence[Row], *, closed: bool) -> tuple[Page, set[bytes],
         object_bytes=sum(version.content.size for version in versions),
         content_root=content_root(versions),
         packs=(),
-        unsaved=sum(version.unsaved for version in versions),
+        unsaved=sum(version.lacks_data for version in versions),
     )
     return page, _blobs_of(versions), encode_page(rows)
 

@@ -23,7 +23,7 @@ from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.shard.restore.commands import CloseVigil, InspectVersions, OpenVigil
 from dwd.meta.core.shard.restore.trackers import DELETIONS_ONLY
-from dwd.meta.records import Records, numbered
+from dwd.meta.records import Records, zero_padded_name
 from dwd.runtime.worker import Progress
 
 KIND = ATTEMPT_KIND
@@ -56,33 +56,37 @@ def shards_of(dr: DrContext, spec: RestoreSpec) -> tuple[GroupId, ...]:
 
 
 async def begin(dr: DrContext, job: JobId, arguments: Mapping[str, str], fence: Fence | None = None) -> None:
-    """Starts tracking client changes in the shards. It is idempotent, and raises as `unfinished` does."""
+    """Starts tracking client changes in the shards. It is idempotent, and raises as `find_earlier_attempts` does."""
     spec, trackers = parse_spec(arguments), [job]
     if dr.meta.version(CONTROL_GROUP) >= VERSION:
         created = (await dr.jobs.get(job, deadline=dr.deadline())).created
-        shared = (await unfinished(dr, spec, before=job)).tracker or JobId(DELETIONS_ONLY + job)
+        shared = (await find_earlier_attempts(dr, spec, before=job)).tracker or JobId(DELETIONS_ONLY + job)
         new = Attempt(job=job, arguments=dict(arguments), created=created, tracker=shared)
-        trackers.append((await _attempts(dr).update(numbered(job), lambda old: old or new, fence=fence)).tracker)
+        trackers.append(
+            (await _attempts(dr).update(zero_padded_name(job), lambda old: old or new, fence=fence)).tracker
+        )
     for tracker in trackers:
         command = OpenVigil(job=tracker, bucket=spec.target.bucket, prefix=spec.target.prefix)
         for group in shards_of(dr, spec):
             await dr.meta.shard(group, command, deadline=dr.deadline(), fence=fence)
 
 
-async def like(dr: DrContext, spec: RestoreSpec, *, before: JobId | None = None) -> list[Attempt]:
+async def list_ended_attempts(dr: DrContext, spec: RestoreSpec, *, before: JobId | None = None) -> list[Attempt]:
     """Returns the attempts at the same restore whose jobs are over, oldest first."""
     if dr.meta.version(CONTROL_GROUP) < VERSION:
         return []
     earlier = [record.value async for record in _attempts(dr).each() if not before or record.value.job < before]
-    return [attempt for attempt in earlier if _is_over(dr, attempt) and parse_spec(attempt.arguments).is_like(spec)]
+    return [
+        attempt for attempt in earlier if _is_over(dr, attempt) and parse_spec(attempt.arguments).is_same_restore(spec)
+    ]
 
 
-async def unfinished(dr: DrContext, spec: RestoreSpec, *, before: JobId | None = None) -> Earlier:
+async def find_earlier_attempts(dr: DrContext, spec: RestoreSpec, *, before: JobId | None = None) -> Earlier:
     """Returns the failed or canceled attempts that a restore resumes. Raises SafetyRefused restore.untracked."""
     earlier = Earlier()
-    for attempt in () if spec.fresh else await like(dr, spec, before=before):
+    for attempt in () if spec.fresh else await list_ended_attempts(dr, spec, before=before):
         row, attempt_spec = dr.meta.view.job(attempt.job), parse_spec(attempt.arguments)
-        record = await restorations(dr).find(numbered(attempt.job))
+        record = await restorations(dr).find(zero_padded_name(attempt.job))
         if record and record.value.ended_unix_ms:
             continue
         if attempt.untracked:
@@ -99,10 +103,10 @@ async def unfinished(dr: DrContext, spec: RestoreSpec, *, before: JobId | None =
     return earlier
 
 
-def outstanding(dr: DrContext) -> list[Attempt]:
+def list_open_restores(dr: DrContext) -> list[Attempt]:
     """Returns the last attempt at each running or unfinished restore, from this node's control state."""
     view = dr.meta.view
-    known = {entry.value.job: entry.value for entry in _attempts(dr).known(view)} if view.has_records(KIND) else {}
+    known = {entry.value.job: entry.value for entry in _attempts(dr).read_local(view)} if view.has_records(KIND) else {}
     for row in view.live_jobs():
         if row.kind == JOB_KIND and row.job not in known:
             arguments = {argument.name: argument.value for argument in row.arguments}
@@ -117,7 +121,7 @@ async def end(dr: DrContext, job: JobId) -> None:
     if attempt := known.pop(job, None):
         for tracker in sorted({job, attempt.tracker} - {remaining.tracker for remaining in known.values()}):
             await _close(dr, attempt, tracker)
-        await _attempts(dr).remove(numbered(job))
+        await _attempts(dr).remove(zero_padded_name(job))
 
 
 async def end_all(dr: DrContext) -> None:
@@ -161,7 +165,7 @@ class AttemptSweeper:
                 why = f"clients deleted more than {DELETIONS_MAX:,} versions in one shard"
             else:
                 return
-            await _attempts(dr).put(numbered(first.job), replace(first, untracked=why))
+            await _attempts(dr).put(zero_padded_name(first.job), replace(first, untracked=why))
         await _close(dr, first, first.tracker)
 
     async def _is_full(self, attempt: Attempt) -> bool:
@@ -176,7 +180,7 @@ class AttemptSweeper:
         """Ends expired attempts. The first goes last, because it records when the tracking of changes began."""
         dr = self._dr
         for attempt in (*same[1:], same[0]):
-            row, record = dr.meta.view.job(attempt.job), await restorations(dr).find(numbered(attempt.job))
+            row, record = dr.meta.view.job(attempt.job), await restorations(dr).find(zero_padded_name(attempt.job))
             kept_ms = SETTLE_MS if record and record.value.ended_unix_ms else KEPT_DAYS * DAY_MS
             if dr.clock.unix_ms() < stamp_ms(row.updated if row else attempt.created) + kept_ms:
                 return
@@ -191,7 +195,7 @@ async def _close(dr: DrContext, attempt: Attempt, tracker: JobId) -> None:
 
 def _is_over(dr: DrContext, attempt: Attempt) -> bool:
     row = dr.meta.view.job(attempt.job)
-    return row is None or row.over
+    return row is None or row.is_finished
 
 
 def _attempts(dr: DrContext) -> Records[Attempt]:

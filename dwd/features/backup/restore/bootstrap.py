@@ -14,7 +14,7 @@ from dwd.features.backup.catalogue.entries import Repo, repos
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved_control import SavedRemote
 from dwd.features.backup.restore.core.spec import KIND
-from dwd.features.backup.restore.progress import Pending, pendings
+from dwd.features.backup.restore.progress import Pending, pending_restores
 from dwd.features.backup.restore.settings import remote_command
 from dwd.runtime.worker import Progress
 
@@ -60,7 +60,9 @@ class BootstrapWorker:
         # A node that stopped before `begun` must not restore again what clients have deleted since.
         if not (await dr.jobs.page(over=True, kind=KIND, limit=1, deadline=dr.deadline())).jobs:
             if not self._announced:
-                await pendings(dr).put(ORIGIN, Pending(nodes=spec.nodes, command=_format_command(spec.arguments)))
+                await pending_restores(dr).put(
+                    ORIGIN, Pending(nodes=spec.nodes, command=_format_command(spec.arguments))
+                )
                 self._announced = True
                 return Progress.IDLE
             if spec.remote is not None:
@@ -69,8 +71,8 @@ class BootstrapWorker:
             await repos(dr).put(ORIGIN, repo, secret=spec.secret)
             job, _ = await dr.jobs.start(KIND, spec.arguments, asked_by="init", deadline=dr.deadline(PLAN_SECONDS))
             _log.info("started restoring the cluster from a backup", job=job_name(job), location=spec.location)
-        if record := await pendings(dr).find(ORIGIN):  # a short restore has removed it already
-            await pendings(dr).put(ORIGIN, replace(record.value, begun=True), expected=record.revision)
+        if record := await pending_restores(dr).find(ORIGIN):  # a short restore has removed it already
+            await pending_restores(dr).put(ORIGIN, replace(record.value, begun=True), expected=record.revision)
         self._begun()
         self._spec = None
         return Progress.IDLE

@@ -9,7 +9,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, Stamp, job_name
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.core.content_root import EMPTY_ROOT
-from dwd.meta.records import Records, numbered
+from dwd.meta.records import Records, zero_padded_name
 
 KEPT_MAX = 200
 
@@ -85,7 +85,7 @@ def restorations(dr: DrContext) -> Records[Restoration]:
 
 async def record_of(dr: DrContext, job: JobId) -> Restoration:
     """Returns a restore's record. Raises NotFound unless the job is a restore that has chosen its recovery point."""
-    record = await restorations(dr).find(numbered(job))
+    record = await restorations(dr).find(zero_padded_name(job))
     if record is None:
         message = f"no restore record found for job {job_name(job)}"
         raise NotFound("restore.no_record", message, hint="run `dwctl job list --all`")

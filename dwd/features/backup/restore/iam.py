@@ -21,7 +21,7 @@ class IamRestore:
     def commands(self, entities: Iterable[SavedEntity]) -> Iterator[ChangeIam]:
         for entity in entities:
             saved, present = dict(entity.iam), self._view.iam(entity.kind, entity.name)
-            if lacking := self.lacking(saved):
+            if lacking := self.find_missing_reference(saved):
                 self._notes.append(f"{entity.kind.label} {entity.name} is not restored, because its {lacking} is not")
             elif present and _comparable_attributes(present) != _comparable_attributes(saved):
                 self._notes.append(
@@ -33,9 +33,9 @@ class IamRestore:
                     saved |= {GENERATION: secrets.token_hex(8)} if GENERATION in saved else {}
                     yield ChangeIam(edits=(edit_of(entity.kind, entity.name, saved, Verb.CREATE),))
 
-    def lacking(self, attributes: Attributes) -> str:
+    def find_missing_reference(self, attributes: Attributes) -> str:
         """Names a referenced entity that was not restored as saved, or returns an empty string."""
-        referred = ((kind, name) for kind in Entity for name in kind.among(attributes))
+        referred = ((kind, name) for kind in Entity for name in kind.list_referenced(attributes))
         return next(
             (f"{kind.label} {name}" for kind, name in referred if kind.reference(name) not in self._restored), ""
         )

@@ -21,13 +21,20 @@ from dwd.base.ids import GroupId, job_name
 from dwd.base.versions import CURRENT, DISPLACED, LATEST, Versioning
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import SavedVersion, Scope, VersionName
-from dwd.features.backup.restore.attempts import Attempt, outstanding
+from dwd.features.backup.restore.attempts import Attempt, list_open_restores
 from dwd.features.backup.restore.core.items import Item, fitted
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, parse_spec
 from dwd.features.backup.restore.planner import BEGIN, OBJECTS, SETTINGS
 from dwd.features.backup.restore.source import Source
 from dwd.features.backup.restore.sources import Sources
-from dwd.features.backup.restore.version_writer import VersionWriter, awaited, chosen, fetch, leading, own_form
+from dwd.features.backup.restore.version_writer import (
+    VersionWriter,
+    encrypt_for_cluster,
+    fetch,
+    find_pending_version,
+    iter_key_items,
+    iter_latest_pending,
+)
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
@@ -44,7 +51,7 @@ from dwd.objects.regions_port import RemoteSource
 from dwd.regions.replication import payload_codec
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Buffer
-from dwd.runtime.silence import limit_silence
+from dwd.runtime.silence import limit_inactivity
 
 
 class InstantRestores:
@@ -75,7 +82,7 @@ class InstantRestores:
             if own.object and (row.versioning is Versioning.OFF or version not in {CURRENT, LATEST}):
                 return None
             async with _as_retryable(self._dr, deadline):
-                source = await self.sources.of(job.job, _arguments(job))
+                source = await self.sources.get_source(job.job, _arguments(job))
                 if item := await _find_pending_item(source, row, key, version, settled=job.step_name == OBJECTS):
                     return _BackupSource(source, row, item, self.sources.budget, deadline)
         return None
@@ -99,7 +106,7 @@ class InstantRestores:
                 if saved and saved.name == name:
                     return remote_row(row.name, key, version, replace(saved.content, sealing=b""))  # no bare data key
                 async with _as_retryable(self._dr, deadline, _locks_unknown(attempt)):
-                    view = await self.sources.state(attempt.job, attempt.arguments)
+                    view = await self.sources.get_view(attempt.job, attempt.arguments)
                 if view.stamp < version < DISPLACED:
                     # Another attempt may choose a later backup, and only that knows the version's lock.
                     message = "the version is missing and is newer than the backup used by an unfinished restore"
@@ -115,7 +122,7 @@ class InstantRestores:
         return False
 
     def _find_restores_into(self, row: BucketRow) -> Iterator[tuple[Attempt, RestoreSpec]]:
-        for attempt in outstanding(self._dr):
+        for attempt in list_open_restores(self._dr):
             spec = parse_spec(attempt.arguments)
             if spec.target.bucket in {"", row.name} and spec.versions in {VersionChoice.ALL, VersionChoice.LATEST}:
                 yield attempt, spec
@@ -123,12 +130,12 @@ class InstantRestores:
     async def _find_next_version(self, attempt: Attempt, after: VersionName, deadline: float) -> SavedVersion | None:
         """Returns the first saved version after a name, among the keys that begin with its key."""
         async with _as_retryable(self._dr, deadline, _locks_unknown(attempt)):
-            view = await self.sources.state(attempt.job, attempt.arguments)
+            view = await self.sources.get_view(attempt.job, attempt.arguments)
             try:
                 return await anext(view.versions(Scope(bucket=after.bucket, prefix=after.key), after=after), None)
             except (Corrupt, StorageFailed):
                 row = self._dr.meta.view.job(attempt.job)
-                if row is None or row.over or row.step_name == BEGIN:  # such a job does not block prunes
+                if row is None or row.is_finished or row.step_name == BEGIN:  # such a job does not block prunes
                     self.sources.forget(attempt.job)
                 raise
 
@@ -141,7 +148,7 @@ class _BackupSource:
         self.name = item.slot.name
 
     async def describe(self) -> tuple[Content, bytes | None]:
-        return own_form(self._source, self._row, self._item)
+        return encrypt_for_cluster(self._source, self._row, self._item)
 
     @cached_property
     def _block_ends(self) -> array[int]:
@@ -160,11 +167,11 @@ class _BackupSource:
             if (offset := ends[index] - size) >= wanted.end:
                 return
             deadline = dr.deadline(STEP_SECONDS)
-            async with dr.objects.budgets.held.budget.holding(size, deadline=deadline, line=self):
+            async with dr.objects.budgets.held.budget.hold(size, deadline=deadline, line=self):
                 async with _as_retryable(dr, deadline):
                     piece = await fetch(self._source, block)
                 plain = await asyncio.to_thread(
-                    payload_codec.opened, piece, unsealer, within=block.within, salt=block.salt
+                    payload_codec.decode_piece, piece, unsealer, within=block.within, salt=block.salt
                 )
                 del piece
                 yield memoryview(plain)[max(0, wanted.start - offset) : wanted.end - offset]
@@ -173,9 +180,9 @@ class _BackupSource:
         """Restores this version now, ahead of the job."""
         async with _as_retryable(self._source.dr, self._deadline):
             writer = VersionWriter(self._source, self._row, self._propose, self._budget)
-            async for first in leading(self._source, [self._item]):
-                await writer.fill([fitted(first, self._row, self._source.spec.versions)])
-            await writer.fill([self._item])
+            async for first in iter_latest_pending(self._source, [self._item]):
+                await writer.restore_missing([fitted(first, self._row, self._source.spec.versions)])
+            await writer.restore_missing([self._item])
 
     async def _propose(self, group: GroupId, command: ShardCommand) -> Receipt:
         return await self._source.dr.meta.shard(
@@ -188,15 +195,15 @@ async def _find_pending_item(source: Source, row: BucketRow, key: str, version: 
     bucket, saved_key = source.spec.origin_of(row.name, key)
 
     async def servable() -> AsyncIterator[list[Item]]:
-        async for batch in chosen(source, bucket, saved_key):
+        async for batch in iter_key_items(source, bucket, saved_key):
             if not settled:  # the bucket may still lack its rules on access
                 raise _not_yet()
             if row.created > source.started and row.owner != await source.owner_of(bucket):
                 return
-            yield [fitted(item, row, source.spec.versions) for item in batch if not item.left_out]
+            yield [fitted(item, row, source.spec.versions) for item in batch if not item.is_conflict_record]
 
-    item = await awaited(source, servable(), version)
-    if item and item.saved.unsaved:
+    item = await find_pending_version(source, servable(), version)
+    if item and item.saved.lacks_data:
         raise _not_yet()
     return item
 
@@ -208,7 +215,7 @@ async def _as_retryable(dr: DrContext, deadline: float, unreadable: Unavailable 
     A missing repository file must not look like a missing key to a client.
     """
     try:
-        async with limit_silence(STEP_SECONDS, first_seconds=deadline - dr.clock.monotonic()):
+        async with limit_inactivity(STEP_SECONDS, first_seconds=deadline - dr.clock.monotonic()):
             yield
     except InvariantViolation:
         raise

@@ -16,7 +16,7 @@ from dwd.base.policy import AUTO, Policy
 from dwd.base.units import counted, format_bytes
 from dwd.base.versions import UNLOCKED, Versioning
 from dwd.features.backup.catalogue import repo_lock
-from dwd.features.backup.catalogue.lookup import lost_ends
+from dwd.features.backup.catalogue.lookup import find_truncation_warnings
 from dwd.features.backup.core.saved import UNSAVED_NAMES_MAX, VersionName
 from dwd.features.backup.core.saved_control import SavedBucket, SavedControl
 from dwd.features.backup.repository.archive import FOR_EVER
@@ -27,13 +27,20 @@ from dwd.features.backup.restore import attempts, history, records
 from dwd.features.backup.restore.core.items import Item, check_name, fitted
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, parse_spec, time_of
 from dwd.features.backup.restore.history import Proof, Restoration, restorations
-from dwd.features.backup.restore.planner import BEGIN, OBJECTS, SETTINGS, plan_restore, require_restorable, shortened
-from dwd.features.backup.restore.progress import manual_steps, note_placed, pendings
+from dwd.features.backup.restore.planner import (
+    BEGIN,
+    OBJECTS,
+    SETTINGS,
+    plan_restore,
+    require_restorable,
+    truncate_notes,
+)
+from dwd.features.backup.restore.progress import clear_pending_state, manual_steps, pending_restores
 from dwd.features.backup.restore.settings import Settings
 from dwd.features.backup.restore.source import Source, requested_view
 from dwd.features.backup.restore.sources import Sources
 from dwd.features.backup.restore.verifier import RestoreVerifier
-from dwd.features.backup.restore.version_writer import VersionWriter, leading
+from dwd.features.backup.restore.version_writer import VersionWriter, iter_latest_pending
 from dwd.meta.core.control.backup_rules import Resumed
 from dwd.meta.core.control.commands import ControlCommand, SetBucketDocument
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
@@ -42,9 +49,9 @@ from dwd.meta.core.control.rows import BucketRow, BucketState, Standing
 from dwd.meta.core.shard.commands import UnsealBucket
 from dwd.meta.core.shard.restore.commands import CloseVigil
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
-from dwd.meta.records import numbered
+from dwd.meta.records import zero_padded_name
 from dwd.objects.at_rest import object_encryption
-from dwd.objects.context import upgrade_under_way
+from dwd.objects.context import upgrade_pending_error
 from dwd.objects.core.object_lock import LockRule, encode_rule
 from dwd.objects.encryption import EncryptionMode
 
@@ -97,8 +104,8 @@ class RestoreKind:
     async def _is_unfinished(self, spec: RestoreSpec) -> bool:
         if self._dr.meta.version(CONTROL_GROUP) < attempts.VERSION:
             return False
-        pending = not spec.scope.bucket and await pendings(self._dr).find(spec.repo) is not None
-        return pending or bool(await attempts.like(self._dr, spec))
+        pending = not spec.scope.bucket and await pending_restores(self._dr).find(spec.repo) is not None
+        return pending or bool(await attempts.list_ended_attempts(self._dr, spec))
 
     async def _view(self, spec: RestoreSpec) -> View:
         reader = await self._sources.reader(spec.repo)
@@ -111,7 +118,7 @@ class RestoreKind:
             return await requested_view(reader, spec)
 
     async def _plan(self, spec: RestoreSpec, view: View) -> JobPlan:
-        earlier = await attempts.unfinished(self._dr, spec)
+        earlier = await attempts.find_earlier_attempts(self._dr, spec)
         plan = await plan_restore(Source(self._dr, spec, view, job=JobId(0), started=FOR_EVER, earlier=earlier))
         return replace(plan, estimates=(*plan.estimates, *await self._find_losses(spec)))
 
@@ -126,7 +133,7 @@ class RestoreKind:
         if job.step_name == BEGIN:
             await self._begin(job)
             return
-        source = await self._sources.of(job.id, job.arguments)
+        source = await self._sources.get_source(job.id, job.arguments)
         if job.step_name == SETTINGS:
             await self._settle(job, source)
         else:
@@ -194,9 +201,9 @@ class RestoreKind:
 
     async def _give_up(self, job: RunningJob) -> None:
         dr, spec = self._dr, parse_spec(job.arguments)
-        await note_placed(dr, job, spec)
+        await clear_pending_state(dr, job, spec)
         await self.cancelled(job)
-        for attempt in await attempts.like(dr, spec, before=job.id):
+        for attempt in await attempts.list_ended_attempts(dr, spec, before=job.id):
             await attempts.end(dr, attempt.job)
         await attempts.end(dr, job.id)
         started = (await dr.jobs.get(job.id, deadline=dr.deadline())).created
@@ -212,10 +219,10 @@ class RestoreKind:
         except Conflict as error:
             if error.code != "meta.version_needed":
                 raise
-            raise upgrade_under_way() from error  # the shards of a new cluster reach the version in a moment
-        for attempt in await attempts.like(dr, spec, before=job.id) if spec.fresh else ():
+            raise upgrade_pending_error() from error  # the shards of a new cluster reach the version in a moment
+        for attempt in await attempts.list_ended_attempts(dr, spec, before=job.id) if spec.fresh else ():
             await attempts.end(dr, attempt.job)
-        await repo_lock.enter(dr, spec.repo, job)
+        await repo_lock.acquire_shared(dr, spec.repo, job)
         view = await requested_view(await self._sources.reader(spec.repo), spec)
         manifest = view.manifest
         entire = spec.versions is VersionChoice.ALL and spec.scope.covers(manifest.scope.bucket, manifest.scope.prefix)
@@ -227,7 +234,7 @@ class RestoreKind:
             started=(await dr.jobs.get(job.id, deadline=dr.deadline())).created,
             manifest_root=manifest.content_root if entire and view.stamp == manifest.cut else "",
             accounts=spec.accounts and not spec.scope.bucket,
-            earlier=await attempts.unfinished(dr, spec, before=job.id),
+            earlier=await attempts.find_earlier_attempts(dr, spec, before=job.id),
         )
         await self._save_record(job, record)
 
@@ -244,16 +251,20 @@ class RestoreKind:
         if settings.with_accounts and not spec.scope.bucket:
             await dr.meta.refresh_view(deadline=dr.deadline())
             await records.restore_records(dr, job, control)
-        for record in await records.paused(dr, Resumed.ON_CONNECT) if spec.connect and not spec.scope.bucket else ():
+        for record in (
+            await records.list_paused_records(dr, Resumed.ON_CONNECT) if spec.connect and not spec.scope.bucket else ()
+        ):
             await records.resume(dr, job, record)
-        tasks = shortened((*await self._find_losses(spec), *manual_steps(source, control)))
+        tasks = truncate_notes((*await self._find_losses(spec), *manual_steps(source, control)))
         await self._save_record(job, replace(await history.record_of(dr, job.id), remaining=tasks, settled=True))
 
     async def _find_losses(self, spec: RestoreSpec) -> tuple[str, ...]:
         """Returns warnings if a restore of `latest` misses data that the repository has lost."""
         if not spec.is_of_latest:
             return ()
-        return shortened(await lost_ends(self._dr, spec.repo, await self._sources.reader(spec.repo)))
+        return truncate_notes(
+            await find_truncation_warnings(self._dr, spec.repo, await self._sources.reader(spec.repo))
+        )
 
     async def _with_keys_disabled_since(
         self, source: Source, control: SavedControl, settings: Settings
@@ -301,19 +312,19 @@ class RestoreKind:
                 cursor = _Cursor(after=batch[-1].resume, done=done, proof=proof, deleted_locked=locked)
             await job.report(done=done, total=max(done, job.plan.total), cursor=to_json(cursor))
         if job.step_name == OBJECTS:
-            await note_placed(self._dr, job, source.spec)
+            await clear_pending_state(self._dr, job, source.spec)
         else:
             record = await history.record_of(self._dr, job.id)
             await self._save_record(job, replace(record, proof=proof, deleted_locked=locked))
 
     async def _place(self, job: RunningJob, source: Source, row: BucketRow, items: Sequence[Item]) -> None:
-        async for first in leading(source, items):
+        async for first in iter_latest_pending(source, items):
             row = await self._bucket(job, source, [first]) or row
-            await VersionWriter(source, row, job.shard, self._sources.budget).fill(
+            await VersionWriter(source, row, job.shard, self._sources.budget).restore_missing(
                 [fitted(first, row, source.spec.versions)]
             )
         writer = VersionWriter(source, row, job.shard, self._sources.budget)
-        await writer.fill(items)
+        await writer.restore_missing(items)
         if source.spec.overwrite:
             await writer.overwrite(items)
 
@@ -353,11 +364,11 @@ class RestoreKind:
                         await job.shard(group, UnsealBucket(bucket=command.bucket, bucket_epoch=receipt.count))
         if settings.notes:
             record = await history.record_of(self._dr, job.id)
-            notes = shortened(list(dict.fromkeys((*record.notes, *settings.notes))))
+            notes = truncate_notes(list(dict.fromkeys((*record.notes, *settings.notes))))
             await self._save_record(job, replace(record, notes=notes))
 
     async def _save_record(self, job: RunningJob, record: Restoration) -> None:
-        await restorations(self._dr).put(numbered(job.id), record, fence=job.fence)
+        await restorations(self._dr).put(zero_padded_name(job.id), record, fence=job.fence)
 
 
 def _being_deleted(row: BucketRow) -> Busy:
@@ -367,13 +378,13 @@ def _being_deleted(row: BucketRow) -> Busy:
 
 def _add_saved(proof: Proof, batch: Sequence[Item]) -> Proof:
     """Adds a batch's saved versions to the proof, and logs those that lack their data."""
-    unsaved = [item for item in batch if item.saved.unsaved and not item.left_out]
+    unsaved = [item for item in batch if item.saved.lacks_data and not item.is_conflict_record]
     for item in unsaved:
         _log.error("a version was backed up without its data", bucket=item.bucket, key=item.slot.key)
     return replace(
         proof,
         saved_root=content_root((replace(item.saved, content=item.content) for item in batch), proof.saved_root),
-        left_out=proof.left_out + sum(item.left_out for item in batch),
+        left_out=proof.left_out + sum(item.is_conflict_record for item in batch),
         unsaved=proof.unsaved + len(unsaved),
         unsaved_names=(*proof.unsaved_names, *(str(item.saved.name) for item in unsaved))[:UNSAVED_NAMES_MAX],
     )

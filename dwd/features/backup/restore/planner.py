@@ -25,7 +25,7 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.jobs.kinds import JobPlan
 from dwd.meta.view import ControlView
 from dwd.objects.at_rest import object_encryption
-from dwd.objects.consistency import elsewhere
+from dwd.objects.consistency import wrong_region_error
 from dwd.objects.core.names import NEW_BUCKET_NAME
 from dwd.objects.encryption import EncryptionMode
 from dwd.runtime.concurrency import for_each_concurrent
@@ -78,7 +78,7 @@ async def plan_restore(source: Source) -> JobPlan:
         f"buckets to create: {new_buckets:,}",
         *_describe_survey(spec, survey),
         *await _estimate_duration(source, survey),
-        *shortened(settings.notes),
+        *truncate_notes(settings.notes),
     )
     warnings: tuple[str, ...] = (
         ("access keys, tokens, grants, key holders and exemptions that were revoked since then become valid again",)
@@ -95,16 +95,16 @@ async def plan_restore(source: Source) -> JobPlan:
 
 def require_restorable(view: ControlView, bucket: str) -> None:
     """Raises if the bucket is strongly consistent, or if this region does not hold all of its data."""
-    if view.pact(bucket):
+    if view.strong_config(bucket):
         message = f"bucket {bucket} is `strong`: its regions vote on every write, and a restore would bypass that vote"
         raise SafetyRefused(
             "restore.strong", message, hint="restore to another bucket with --to-bucket, or turn `strong` off"
         )
     if (federation := view.federation()) and not (settings := view.replication(bucket)).holds_all(federation.own):
-        raise elsewhere(federation, settings, bucket)
+        raise wrong_region_error(federation, settings, bucket)
 
 
-def shortened(notes: Sequence[str]) -> tuple[str, ...]:
+def truncate_notes(notes: Sequence[str]) -> tuple[str, ...]:
     """Truncates the notes to fit into a plan or a record."""
     more = len(notes) - NOTES_MAX
     return (*notes[:NOTES_MAX], f"and {counted(more, 'more note', commas=True)}") if more > 0 else tuple(notes)
@@ -118,8 +118,8 @@ async def _survey_backup(source: Source) -> _Survey:
             survey.whole = False
             break
         items = [item for item in batch if item.is_restorable]
-        survey.conflicts += sum(item.left_out for item in batch)
-        survey.unsaved += sum(item.saved.unsaved for item in batch)
+        survey.conflicts += sum(item.is_conflict_record for item in batch)
+        survey.unsaved += sum(item.saved.lacks_data for item in batch)
         for item in items:
             encryption = object_encryption(item.content.sealing)
             check_name(item, customers=encryption.mode is EncryptionMode.CUSTOMER_KEY)
@@ -141,8 +141,8 @@ async def _survey_backup(source: Source) -> _Survey:
 
 async def _compare(source: Source, row: BucketRow, items: Sequence[Item], survey: _Survey) -> list[Item]:
     """Returns the items that would be written, and counts the keys that show something else now."""
-    slots = await source.inspect(row.name, [item.itself for item in items])
-    latest = await source.inspect(row.name, [item.latest for item in items])
+    slots = await source.inspect(row.name, [item.version_lookup for item in items])
+    latest = await source.inspect(row.name, [item.latest_lookup for item in items])
     written = []
     for item, own, shown in zip(items, slots, latest, strict=True):
         if own.content is None and own.touched:
@@ -151,7 +151,7 @@ async def _compare(source: Source, row: BucketRow, items: Sequence[Item], survey
         if own.content is None:
             written.append(item)
         current = shown.content
-        if not item.resume or current is None or not source.hidden_by(item, shown, row):
+        if not item.resume or current is None or not source.find_stamp_to_replace(item, shown, row):
             continue
         if own.content is None and current.modified < item.content.modified:
             continue

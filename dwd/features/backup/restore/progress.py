@@ -14,13 +14,13 @@ from dwd.base.units import counted
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.control_kinds import PAUSED
 from dwd.features.backup.core.saved_control import SavedControl
-from dwd.features.backup.restore.attempts import outstanding
+from dwd.features.backup.restore.attempts import list_open_restores
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, parse_spec, time_of
 from dwd.features.backup.restore.planner import OBJECTS
 from dwd.features.backup.restore.records import paused_summary
 from dwd.features.backup.restore.settings import ACTING
 from dwd.features.backup.restore.source import Source
-from dwd.features.backup.saved_kinds import saved_kind, to_do
+from dwd.features.backup.saved_kinds import describe_manual_step, saved_kind
 from dwd.meta.core.control.backup_rules import Resumed
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.jobs.kinds import RunningJob
@@ -44,7 +44,7 @@ class Pending:
     begun: bool = False
 
 
-def pendings(dr: DrContext) -> Records[Pending]:
+def pending_restores(dr: DrContext) -> Records[Pending]:
     return dr.records(PENDING, Pending)
 
 
@@ -54,7 +54,7 @@ def why_pending(dr: DrContext) -> str:
         return ""
     if running := _running(dr):
         return f"{_describe_progress(running[0])}; this cluster is not fully restored yet"
-    for record in pendings(dr).known(dr.meta.view):
+    for record in pending_restores(dr).read_local(dr.meta.view):
         if record.value.begun:
             return (
                 "the restore of this cluster did not finish; see `dwctl job list --all`, then run "
@@ -78,7 +78,7 @@ def status_lines(dr: DrContext) -> Iterator[str]:
         yield PREFIX + why
         return
     yield from (PREFIX + _describe_progress(row) for row in _running(dr))
-    for job in sorted({attempt.job for attempt in outstanding(dr)} - {row.job for row in _running(dr)}):
+    for job in sorted({attempt.job for attempt in list_open_restores(dr)} - {row.job for row in _running(dr)}):
         yield (
             f"{PREFIX}{job_name(job)} did not finish, so versions may be missing; start it again (pass "
             "--versions none to abandon it)"
@@ -87,12 +87,12 @@ def status_lines(dr: DrContext) -> Iterator[str]:
         yield f"{PREFIX}paused until `dwctl backup take-over`: {held}"
 
 
-async def note_placed(dr: DrContext, job: RunningJob, spec: RestoreSpec) -> None:
+async def clear_pending_state(dr: DrContext, job: RunningJob, spec: RestoreSpec) -> None:
     """Ends the pending state after a restore of all buckets. With `--versions none`, the cluster is accepted as is."""
     alone = all(row.job == job.id for row in _running(dr))
     if _is_whole(spec) or (spec.versions is VersionChoice.NONE and not spec.scope.bucket and alone):
-        async for record in pendings(dr).each():
-            await pendings(dr).remove(record.name, fence=job.fence)
+        async for record in pending_restores(dr).each():
+            await pending_restores(dr).remove(record.name, fence=job.fence)
 
 
 def _running(dr: DrContext) -> list[JobRow]:
@@ -139,7 +139,7 @@ def _list_tasks(source: Source, control: SavedControl) -> Iterator[str]:
             else _NO_RECORDS
         )
     else:
-        yield from map(to_do, control.records.left_out)
+        yield from map(describe_manual_step, control.records.left_out)
     if spec.is_of_latest:
         yield (
             f"check that the old cluster backed up nothing after {time_of(source.view.stamp)}: an outdated "

@@ -17,14 +17,14 @@ from dwd.features.alerting.engine.core.values import Head
 from dwd.features.alerting.engine.store import HEAD, OPEN
 from dwd.features.backup.catalogue.entries import REPO_KIND
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.control import opened_record, record_rows
+from dwd.features.backup.control import decrypt_record, record_rows
 from dwd.features.backup.core.control_kinds import PAUSED
 from dwd.features.backup.core.saved_control import SavedControl, SavedRecord
 from dwd.features.backup.saved_kinds import saved_kind
 from dwd.meta.core.control.backup_rules import Resumed, Saved
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow, SetRecord, SetRecords
 from dwd.meta.jobs.kinds import RunningJob
-from dwd.meta.records import until_uncontended
+from dwd.meta.records import retry_on_conflict
 from dwd.net.pki.rewrap import RECORD_PURPOSE
 
 _PAUSED = f"{PAUSED}/"
@@ -46,10 +46,10 @@ async def restore_records(dr: DrContext, job: RunningJob, control: SavedControl)
             await _add(dr, job, moved)
 
 
-async def paused(dr: DrContext, when: Resumed | None = None) -> list[SavedRecord]:
+async def list_paused_records(dr: DrContext, when: Resumed | None = None) -> list[SavedRecord]:
     """Returns the paused records, under the paths that they will have."""
     await dr.meta.refresh_view(deadline=dr.deadline())
-    records = [opened_record(dr, row) async for row in record_rows(dr, PAUSED)]
+    records = [decrypt_record(dr, row) async for row in record_rows(dr, PAUSED)]
     named = (replace(record, path=record.path.removeprefix(_PAUSED)) for record in records)
     return [record for record in named if (rule := saved_kind(record.path)) and when in {None, rule.resumed}]
 
@@ -76,7 +76,7 @@ async def _is_present(dr: DrContext, record: SavedRecord) -> bool:
     row = await _find(dr, record.path)
     if row is None or not record.path.startswith(f"{REPO_KIND}/"):
         return row is not None
-    return opened_record(dr, row).secret == record.secret
+    return decrypt_record(dr, row).secret == record.secret
 
 
 def _for_restored_bucket(record: SavedRecord, rule: Saved, stamps: Mapping[Stamp, Stamp]) -> SavedRecord | None:
@@ -109,7 +109,7 @@ async def _add(dr: DrContext, job: RunningJob, record: SavedRecord, *also: SetRe
         if changes:
             await job.control(SetRecords(records=tuple(changes)))
 
-    await until_uncontended(record.path, attempt)
+    await retry_on_conflict(record.path, attempt)
 
 
 async def _find(dr: DrContext, path: str) -> RecordRow | None:

@@ -109,7 +109,7 @@ class Settings:
         """Whether accounts are asked for, and no earlier attempt has brought them back."""
         return self._spec.accounts and not self._source.earlier.accounts
 
-    def connections(self, control: SavedControl) -> Iterator[ControlCommand]:
+    def plan_connections(self, control: SavedControl) -> Iterator[ControlCommand]:
         """Yields only the commands that `--connect` adds: remotes, and the automation of buckets that exist here."""
         yield from self._restore_remotes(control)
         for saved in control.buckets:
@@ -252,7 +252,7 @@ class Settings:
                 f"user {user.name} has different permissions in this cluster, so its access keys are not restored"
             )
             return
-        lacking = self._iam.lacking(dict(user.iam))
+        lacking = self._iam.find_missing_reference(dict(user.iam))
         if self.is_new(row):
             yield CreateUser(name=user.name, admin=user.admin)
             if lacking or user.standing is not Standing.ENABLED:
@@ -274,7 +274,11 @@ class Settings:
                     yield SetAccessKeyState(access_key=key.access_key, standing=key.standing)
 
     def _restore_tokens(self, control: SavedControl) -> Iterator[ControlCommand]:
-        restored = (user for user in control.users if not self._differs(user) and not self._iam.lacking(dict(user.iam)))
+        restored = (
+            user
+            for user in control.users
+            if not self._differs(user) and not self._iam.find_missing_reference(dict(user.iam))
+        )
         users = {"", *(user.name for user in restored)}
         for row in (token for token in control.tokens if not token.created_by.startswith(SINGLE_SIGN_ON)):
             if row.user in users and row.expires_unix_ms > self._dr.clock.unix_ms() + TOKEN_LEFT_MS_MIN:

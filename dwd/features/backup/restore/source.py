@@ -121,7 +121,9 @@ class Source:
         results: list[InspectedVersion] = []
         while rest := tuple(sought[len(results) : len(results) + PLACEMENTS_MAX]):
             query = InspectVersions(job=tracker, bucket=bucket, sought=rest, whole=whole)
-            answer = await self.dr.meta.following(partial(self._query_first_shard, query), deadline=self.dr.deadline())
+            answer = await self.dr.meta.retry_on_wrong_shard(
+                partial(self._query_first_shard, query), deadline=self.dr.deadline()
+            )
             if self.job and not answer.watching:
                 raise Conflict(
                     NO_TRACKER, "the restore is no longer active in one of the shards", hint="start the restore again"
@@ -136,7 +138,7 @@ class Source:
         own = tuple(takewhile(lambda version: group_of(version.slot.key) == group, query.sought))
         return await self.dr.meta.read_group(group, replace(query, sought=own), deadline=self.dr.deadline())
 
-    def hidden_by(self, item: Item, latest: InspectedVersion, row: BucketRow) -> Stamp | None:
+    def find_stamp_to_replace(self, item: Item, latest: InspectedVersion, row: BucketRow) -> Stamp | None:
         """Returns the stamp of a key's latest version, if an overwriting restore has to put the item over it."""
         current = latest.content
         if current is None or latest.touched:

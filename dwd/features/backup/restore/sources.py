@@ -14,7 +14,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.archive import FOR_EVER
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.view import View
-from dwd.features.backup.restore.attempts import RESTORES_MAX, outstanding
+from dwd.features.backup.restore.attempts import RESTORES_MAX, list_open_restores
 from dwd.features.backup.restore.core.spec import parse_spec
 from dwd.features.backup.restore.history import Earlier, Restoration, record_of
 from dwd.features.backup.restore.planner import BEGIN
@@ -36,16 +36,16 @@ class Sources:
     async def reader(self, repo: str) -> Reader:
         return Reader(await open_named(self.dr, repo))
 
-    async def of(self, job: JobId, arguments: Mapping[str, str]) -> Source:
+    async def get_source(self, job: JobId, arguments: Mapping[str, str]) -> Source:
         """Returns the job's source. Opening may take longer than a request waits, and goes on without it."""
         return await self._kept(job, arguments, chosen=True)
 
-    async def state(self, job: JobId, arguments: Mapping[str, str]) -> View:
+    async def get_view(self, job: JobId, arguments: Mapping[str, str]) -> View:
         """Returns the state that a job chose, or else the one that it would choose. Raises as `open` does."""
         row = self.dr.meta.view.job(job)
-        if row is None or row.over or row.step_name != BEGIN:  # that step chooses anew if it is repeated
+        if row is None or row.is_finished or row.step_name != BEGIN:  # that step chooses anew if it is repeated
             with suppress(NotFound):
-                return (await self.of(job, arguments)).view
+                return (await self.get_source(job, arguments)).view
         return (await self._kept(job, arguments, chosen=False)).view
 
     async def open(self, record: Restoration, arguments: Mapping[str, str]) -> Source:
@@ -57,7 +57,7 @@ class Sources:
     def forget_ended(self) -> None:
         """Lets go of the sources of jobs that are over, except those of the last unfinished restores."""
         if self._opened:
-            unfinished = sorted(attempt.job for attempt in outstanding(self.dr))[-RESTORES_MAX:]
+            unfinished = sorted(attempt.job for attempt in list_open_restores(self.dr))[-RESTORES_MAX:]
             needed = {*unfinished, *(row.job for row in self.dr.meta.view.live_jobs())}
             self._opened = {key: task for key, task in self._opened.items() if key[0] in needed or not task.done()}
 

@@ -32,7 +32,7 @@ from dwd.meta.core.shard.queries import GetObject
 from dwd.meta.core.shard.restore.commands import REPAIR_VERSION, InspectedVersion, SoughtVersion
 from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.meta.jobs.kinds import RunningJob
-from dwd.objects.at_rest import owner_of
+from dwd.objects.at_rest import encryption_context
 from dwd.regions.replication import payload_codec
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.concurrency import for_each_concurrent
@@ -53,7 +53,7 @@ class RestoreVerifier:
 
     async def prove(self, items: Sequence[Item], proof: Proof) -> Proof:
         """Verifies the items, and returns the proof with them added."""
-        inspected = await self._source.inspect(self._row.name, [item.itself for item in items], whole=True)
+        inspected = await self._source.inspect(self._row.name, [item.version_lookup for item in items], whole=True)
         proven: list[SavedVersion] = []
         kept: list[Item] = []
 
@@ -64,7 +64,7 @@ class RestoreVerifier:
                     self.deleted.append(item)
                 return
             if _has_bytes(item, actual):
-                back = await self._checked(item, item.itself, actual)
+                back = await self._checked(item, item.version_lookup, actual)
                 if back and _has_row(item, actual):
                     proven.append(back)
                 elif back:
@@ -90,13 +90,13 @@ class RestoreVerifier:
         )
 
     async def _prove_latest(self, heads: Sequence[Item]) -> None:
-        inspected = await self._source.inspect(self._row.name, [item.latest for item in heads], whole=True)
+        inspected = await self._source.inspect(self._row.name, [item.latest_lookup for item in heads], whole=True)
         for item, actual in zip(heads, inspected, strict=True):
-            if self._source.hidden_by(item, actual, self._row):
+            if self._source.find_stamp_to_replace(item, actual, self._row):
                 raise _unproven(item, "is hidden by another version")
             copied = actual.content is not None and actual.content.modified != item.content.modified
             if copied and not actual.earlier and not actual.touched:
-                await self._checked(item, item.latest, actual)
+                await self._checked(item, item.latest_lookup, actual)
 
     async def _checked(self, item: Item, sought: SoughtVersion, there: InspectedVersion) -> SavedVersion | None:
         """Returns the version as it was read back, or None where a client changed it during the reading."""
@@ -129,14 +129,14 @@ class RestoreVerifier:
         await VersionWriter(self._source, self._row, self._job.shard, self._budget).repair(
             replace(item, content=present)
         )
-        (after,) = await self._source.inspect(self._row.name, [item.itself], whole=True)
+        (after,) = await self._source.inspect(self._row.name, [item.version_lookup], whole=True)
         if after.touched:
             return None
         if after.earlier:
             raise _unproven(item, "cannot be read, and its shard rejected the repair")
         _log.warning("repaired an unreadable version from a backup", bucket=item.bucket, key=item.slot.key)
         self._repaired += 1
-        return await self._checked(item, item.itself, after)
+        return await self._checked(item, item.version_lookup, after)
 
     async def _read_back(self, item: Item, actual: InspectedVersion) -> SavedVersion:
         keys, row, key = self._source.keys, self._row, item.slot.key
@@ -144,7 +144,7 @@ class RestoreVerifier:
         if content is None:
             raise _unproven(item, "is missing")
         if inline is not None:
-            inline = bytes(keys.bucket(row).inline.open(inline, context=owner_of(row.name, key)))
+            inline = bytes(keys.bucket(row).inline.open(inline, context=encryption_context(row.name, key)))
         blocks: dict[int, SavedBlock] = {}
 
         async def read(placed: PlacedBlock) -> None:
@@ -160,14 +160,14 @@ class RestoreVerifier:
             page = (await self._dr.meta.read(query, deadline=self._dr.deadline())).blocks
         return SavedVersion(
             name=item.saved.name,
-            content=payload_codec.bare_content(keys, row, key, content),
+            content=payload_codec.unwrap_content_key(keys, row, key, content),
             inline=inline,
             blocks=tuple(blocks[offset] for offset in sorted(blocks)),
         )
 
     async def _read_block(self, placed: PlacedBlock) -> SavedBlock:
         dr = self._dr
-        async with self._budget.holding(placed.content.length, deadline=dr.deadline(SLOW_LINK_SECONDS), line=self):
+        async with self._budget.hold(placed.content.length, deadline=dr.deadline(SLOW_LINK_SECONDS), line=self):
             piece = await payload_codec.read_extent(dr.objects, placed, deadline=dr.deadline(BLOCK_SECONDS))
             return SavedBlock(
                 blob=b"",

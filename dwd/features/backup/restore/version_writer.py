@@ -2,7 +2,7 @@
 
 Every call first checks what exists, so it is idempotent. A large version resumes after its last staged block.
 
-Invariant: a caller that restores only some versions of a key restores their `leading` version first. So an older
+Invariant: a caller that restores only some versions of a key restores their `iter_latest_pending` version first. So an older
 version never becomes the current one, wherever the restore stops.
 """
 
@@ -18,7 +18,7 @@ from dwd.base.ids import GroupId, Stamp
 from dwd.base.limits import SLOW_LINK_SECONDS
 from dwd.base.versions import CURRENT, LATEST
 from dwd.features.backup.core.saved import SavedBlock, SavedVersion
-from dwd.features.backup.restore.core.items import Chooser, Item, laid_out
+from dwd.features.backup.restore.core.items import Chooser, Item, iter_block_offsets
 from dwd.features.backup.restore.source import Source
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
@@ -29,8 +29,8 @@ from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.core.shard.resharding.commands import KEY_ELSEWHERE
 from dwd.meta.core.shard.restore.commands import PlaceVersions, StageSaved, VersionPlacement, staging_dot
 from dwd.meta.jobs.kinds import LeaseLost
-from dwd.objects.at_rest import owner_of
-from dwd.objects.core.headers import decode_more
+from dwd.objects.at_rest import encryption_context
+from dwd.objects.core.headers import decode_if_extended
 from dwd.objects.upload import Target, may_have_happened
 from dwd.regions.replication import payload_codec
 from dwd.regions.replication.messages import Piece
@@ -55,18 +55,19 @@ class VersionWriter:
         self._dr = source.dr
         self._uncommitted: set[StoredBlock] = set()
 
-    async def fill(self, items: Sequence[Item]) -> None:
+    async def restore_missing(self, items: Sequence[Item]) -> None:
         """Restores the items whose version slots are empty."""
-        inspected = await self._source.inspect(self._row.name, [item.itself for item in items])
+        inspected = await self._source.inspect(self._row.name, [item.version_lookup for item in items])
         pairs = zip(items, inspected, strict=True)
         await self._place([(item, 0) for item, slot in pairs if slot.content is None and not slot.touched])
 
     async def overwrite(self, items: Sequence[Item]) -> None:
         """Makes the latest saved version of each key the one that clients see."""
         heads = [item for item in items if item.resume]
-        inspected = await self._source.inspect(self._row.name, [item.latest for item in heads])
+        inspected = await self._source.inspect(self._row.name, [item.latest_lookup for item in heads])
         hiding = (
-            self._source.hidden_by(item, latest, self._row) for item, latest in zip(heads, inspected, strict=True)
+            self._source.find_stamp_to_replace(item, latest, self._row)
+            for item, latest in zip(heads, inspected, strict=True)
         )
         await self._place([(item, over) for item, over in zip(heads, hiding, strict=True) if over])
 
@@ -98,8 +99,11 @@ class VersionWriter:
                 self._uncommitted.clear()
 
     async def _build_placement(self, item: Item, over: int) -> VersionPlacement:
-        content, inline = own_form(self._source, self._row, item)
-        target, blocks = Target(self._row, item.slot.key, decode_more(content.headers).storage_class), item.saved.blocks
+        content, inline = encrypt_for_cluster(self._source, self._row, item)
+        target, blocks = (
+            Target(self._row, item.slot.key, decode_if_extended(content.headers).storage_class),
+            item.saved.blocks,
+        )
         block = None
         if len(blocks) == 1 and not content.parts and not blocks[0].salt:
             block = await self._store(target, blocks[0])
@@ -114,7 +118,7 @@ class VersionWriter:
         dot = staging_dot(job, over=over)
         query = GetArrived(bucket=row.name, slot=item.slot, dot=dot, list_sizes=item.content.list_sizes)
         arrived = await self._dr.meta.read_group(self._group(item), query, deadline=self._dr.deadline())
-        left = (entry for entry in laid_out(item.saved) if entry[0] >= arrived.offset)
+        left = (entry for entry in iter_block_offsets(item.saved) if entry[0] >= arrived.offset)
         last_staged: asyncio.Event | None = None
 
         async def stage(placed: tuple[int, int, SavedBlock]) -> None:
@@ -143,7 +147,7 @@ class VersionWriter:
 
     async def _store(self, target: Target, block: SavedBlock) -> StoredBlock:
         dr = self._dr
-        async with self._budget.holding(block.length, deadline=dr.deadline(SLOW_LINK_SECONDS), line=self):
+        async with self._budget.hold(block.length, deadline=dr.deadline(SLOW_LINK_SECONDS), line=self):
             piece = await fetch(self._source, block)
             stored = await payload_codec.store_piece(dr.objects, target, piece, deadline=dr.deadline(BLOCK_SECONDS))
             self._uncommitted.add(stored)
@@ -165,12 +169,12 @@ class VersionWriter:
         return self._dr.meta.view.group_of(item.bucket, item.slot.key)
 
 
-def own_form(source: Source, row: BucketRow, item: Item) -> tuple[Content, bytes | None]:
+def encrypt_for_cluster(source: Source, row: BucketRow, item: Item) -> tuple[Content, bytes | None]:
     """Returns content and inline bytes under this cluster's keys."""
     key, inline = item.slot.key, item.saved.inline
     if inline is not None:
-        inline = source.keys.bucket(row).inline.seal(inline, context=owner_of(row.name, key))
-    return payload_codec.own_content(source.keys, row, key, item.content), inline
+        inline = source.keys.bucket(row).inline.seal(inline, context=encryption_context(row.name, key))
+    return payload_codec.import_content(source.keys, row, key, item.content), inline
 
 
 async def fetch(source: Source, block: SavedBlock) -> Piece:
@@ -181,7 +185,7 @@ async def fetch(source: Source, block: SavedBlock) -> Piece:
     )
 
 
-async def chosen(source: Source, bucket: str, key: str) -> AsyncIterator[list[Item]]:
+async def iter_key_items(source: Source, bucket: str, key: str) -> AsyncIterator[list[Item]]:
     """Yields the items of a saved key, a few at a time: it may have millions of versions."""
     chooser, batch = Chooser(source.spec), list[Item]()
     async for saved in source.view.versions_of(bucket, key):
@@ -193,30 +197,32 @@ async def chosen(source: Source, bucket: str, key: str) -> AsyncIterator[list[It
         yield batch
 
 
-async def awaited(source: Source, batches: AsyncIterator[list[Item]], version: int) -> Item | None:
+async def find_pending_version(source: Source, batches: AsyncIterator[list[Item]], version: int) -> Item | None:
     """Returns the item that a request for `version` would get after the restore, unless it is already restored."""
     any_name = version in {CURRENT, LATEST}
     newest: Item | None = None
     shown: Content | None = None
     async for batch in batches:
-        if items := [item for item in batch if not item.left_out and (any_name or item.slot.name == version)]:
-            *slots, latest = await source.inspect(items[0].bucket, [*(item.itself for item in items), items[0].latest])
+        if items := [item for item in batch if not item.is_conflict_record and (any_name or item.slot.name == version)]:
+            *slots, latest = await source.inspect(
+                items[0].bucket, [*(item.version_lookup for item in items), items[0].latest_lookup]
+            )
             due = (item for item, slot in zip(items, slots, strict=True) if slot.content is None and not slot.touched)
             newest = max(filter(None, (newest, *due)), key=lambda item: item.content.modified, default=None)
             shown = latest.content
     return None if newest and any_name and shown and shown.modified > newest.content.modified else newest
 
 
-async def leading(source: Source, items: Sequence[Item]) -> AsyncIterator[Item]:
+async def iter_latest_pending(source: Source, items: Sequence[Item]) -> AsyncIterator[Item]:
     """Yields the latest pending version of each key for which these items alone would expose an older one."""
     whole = {item.slot.key for item in items if item.resume}
     partial = sorted((item for item in items if item.slot.key not in whole), key=lambda item: item.content.modified)
     for item in {item.slot.key: item for item in partial}.values():
-        (shown,) = await source.inspect(item.bucket, [item.latest])
+        (shown,) = await source.inspect(item.bucket, [item.latest_lookup])
         if shown.content is None or shown.content.modified < item.content.modified:
             name = item.saved.name
-            if newest := await awaited(source, chosen(source, name.bucket, name.key), LATEST):
-                yield await _marker_for(source, newest) if newest.saved.unsaved else newest
+            if newest := await find_pending_version(source, iter_key_items(source, name.bucket, name.key), LATEST):
+                yield await _marker_for(source, newest) if newest.saved.lacks_data else newest
 
 
 async def _marker_for(source: Source, unsaved: Item) -> Item:

@@ -15,7 +15,7 @@ def required_level(view: ControlView, request: Request) -> Audit:
     if classification is UNCLASSIFIED:
         return Audit.OFF
     key = request.key if request.key and request.effect in _ABOUT_ONE_OBJECT else None
-    if classification.possible(key) & REGULATED:
+    if classification.possible_classes(key) & REGULATED:
         return Audit.STRICT
     # An administrator can lower an object's class by changing its tags.
     by_tags = any(label.tag for label in classification.labels)
@@ -25,4 +25,4 @@ def required_level(view: ControlView, request: Request) -> Audit:
 def is_regulated(view: ControlView, bucket: str) -> bool:
     """Returns whether any object of the bucket may be PHI or PCI."""
     classification = view.classification(bucket)
-    return classification is not UNCLASSIFIED and bool(classification.possible() & REGULATED)
+    return classification is not UNCLASSIFIED and bool(classification.possible_classes() & REGULATED)

@@ -26,19 +26,19 @@ from dwd.base.formats.classification import (
 )
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
-from dwd.base.strong_buckets import not_offered
+from dwd.base.strong_buckets import strong_unsupported_error
 from dwd.base.work import collect
 from dwd.features.compliance.classification.core import changes
 from dwd.features.compliance.classification.core.changes import Selector
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.records import Records, until_uncontended
-from dwd.net.middleware.current import changed
+from dwd.meta.records import Records, retry_on_conflict
+from dwd.net.middleware.current import record_audit_change
 from dwd.objects.context import Context, fresh_bucket
 from dwd.objects.core.object_lock import LockRule, encode_rule
-from dwd.objects.documents import keep_document, kept_document, require_known
-from dwd.runtime.turns import in_turns
+from dwd.objects.documents import read_document, require_control_version, store_document
+from dwd.runtime.turns import run_in_steps
 
 ATTEMPTS = 10
 CALL_SECONDS = 20.0
@@ -74,7 +74,7 @@ class Classifier:
         self._context, self._preview = context, preview
         self._records = Records(RECORD_KIND, Classification, meta=context.meta, clock=context.clock)
 
-    async def classified(self, bucket: str = "") -> dict[str, Classification]:
+    async def read_classifications(self, bucket: str = "") -> dict[str, Classification]:
         """Returns the classification of that bucket, or of all that have one. Deleted buckets are among them."""
         if bucket == ALL_BUCKETS:
             raise NotFound("objects.no_such_bucket", f"bucket {bucket} not found", hint="specify an existing bucket")
@@ -84,19 +84,21 @@ class Classifier:
         deleted = {record.name: record.value async for record in self._records.each() if record.name != ALL_BUCKETS}
         view = self._context.meta.view
         existing = ((name, view.classification(name)) for name in view.buckets_with(CLASSIFICATION))
-        return (deleted if self._has_records() else {}) | dict(await in_turns(collect(existing, 16)))
+        return (deleted if self._has_records() else {}) | dict(await run_in_steps(collect(existing, 16)))
 
-    async def for_all_buckets(self) -> Classification:
+    async def read_cluster_rules(self) -> Classification:
         """Returns the retentions and legal holds that a bucket inherits with their class."""
-        return changes.adopting((await self._stored(ALL_BUCKETS)).value, (await self.classified()).values())
+        return changes.merge_cluster_rules(
+            (await self._stored(ALL_BUCKETS)).value, (await self.read_classifications()).values()
+        )
 
     async def label(self, bucket: str, at: Selector, data_class: DataClass | None, *, lower: bool) -> list[Change]:
-        """Sets or removes the class of the selected objects. Raises as `changes.labelled` does."""
-        _ = await self.classified(bucket)  # refuses a name that is no bucket's
-        cluster = await self.for_all_buckets()
+        """Sets or removes the class of the selected objects. Raises as `changes.apply_label` does."""
+        _ = await self.read_classifications(bucket)  # refuses a name that is no bucket's
+        cluster = await self.read_cluster_rules()
 
         def edit(old: Classification) -> Classification:
-            return changes.inheriting(old, changes.labelled(old, at, data_class, lower=lower), [cluster])
+            return changes.inherit_cluster_rules(old, changes.apply_label(old, at, data_class, lower=lower), [cluster])
 
         return await self._change([bucket], edit)
 
@@ -114,23 +116,31 @@ class Classifier:
 
         return await self._change(await self._find_buckets(retention.data_class, bucket), edit, everywhere=not bucket)
 
-    async def place(self, bucket: str, hold: Hold) -> list[Change]:
+    async def place_hold(self, bucket: str, hold: Hold) -> list[Change]:
         """Places a legal hold in one bucket, or in all. Raises NotFound classification.nothing_classified."""
         buckets = await self._find_buckets(hold.data_class, bucket)
         return await self._change(buckets, lambda old: changes.with_hold(old, hold), everywhere=not bucket)
 
     async def release(self, name: str) -> list[Change]:
         """Releases a legal hold everywhere. Raises NotFound classification.no_such_hold."""
-        held = [bucket for bucket, rules in (await self.classified()).items() if name in {h.name for h in rules.holds}]
-        if not held and name not in {hold.name for hold in (await self.for_all_buckets()).holds}:
+        held = [
+            bucket
+            for bucket, rules in (await self.read_classifications()).items()
+            if name in {h.name for h in rules.holds}
+        ]
+        if not held and name not in {hold.name for hold in (await self.read_cluster_rules()).holds}:
             message = f"legal hold {name[:64]!r} not found"
             raise NotFound("classification.no_such_hold", message, hint="see `dwctl compliance classes`")
         return await self._change(held, lambda old: changes.without_hold(old, name), everywhere=True)
 
     async def _find_buckets(self, data_class: DataClass, bucket: str) -> list[str]:
         """Returns the buckets with the class. Raises NotFound if none, unless a cluster-wide retention applies."""
-        buckets = [name for name, rules in (await self.classified(bucket)).items() if data_class in rules.possible()]
-        if not buckets and (bucket or not (await self.for_all_buckets()).seconds_of(data_class)):
+        buckets = [
+            name
+            for name, rules in (await self.read_classifications(bucket)).items()
+            if data_class in rules.possible_classes()
+        ]
+        if not buckets and (bucket or not (await self.read_cluster_rules()).retention_seconds(data_class)):
             raise NotFound(
                 "classification.nothing_classified",
                 f"nothing {f'in bucket {bucket} ' if bucket else ''}has the class {data_class}",
@@ -139,10 +149,10 @@ class Classifier:
         return buckets
 
     async def _change(self, buckets: Sequence[str], edit: Edit, *, everywhere: bool = False) -> list[Change]:
-        require_known(self._context, VERSION)
+        require_control_version(self._context, VERSION)
         planned = [(await self._plan_change(bucket, edit))[0] for bucket in buckets]
         if everywhere:
-            _ = edit(await self.for_all_buckets())
+            _ = edit(await self.read_cluster_rules())
         if self._preview:
             return planned
         if self._has_records():
@@ -156,17 +166,19 @@ class Classifier:
 
         async def attempt() -> None:
             old = await self._stored(ALL_BUCKETS)
-            if (new := changes.adopting(old.value, (await self.classified()).values())) != old.value:
+            if (
+                new := changes.merge_cluster_rules(old.value, (await self.read_classifications()).values())
+            ) != old.value:
                 await self._records.put(ALL_BUCKETS, new, expected=old.revision)
 
-        await until_uncontended("the retentions and holds for all buckets", attempt)
+        await retry_on_conflict("the retentions and holds for all buckets", attempt)
 
     async def _plan_change(self, bucket: str, edit: Edit) -> tuple[Change, _Stored]:
         old = await self._stored(bucket)
         after = edit(old.value)
-        if after.keeps and self._context.meta.view.pact(bucket):
-            raise not_offered(bucket, "retention and legal holds")
-        gains_lock = after.keeps and old.row is not None and not old.row.object_lock
+        if after.has_retention_or_hold and self._context.meta.view.strong_config(bucket):
+            raise strong_unsupported_error(bucket, "retention and legal holds")
+        gains_lock = after.has_retention_or_hold and old.row is not None and not old.row.object_lock
         return Change(bucket=bucket, before=old.value, after=after, gains_lock=gains_lock), old
 
     async def _apply_edit(self, bucket: str, edit: Edit) -> Classification:
@@ -174,8 +186,8 @@ class Classifier:
         for _ in range(ATTEMPTS):
             change, old = await self._plan_change(bucket, edit)
             if change.gains_lock:
-                await keep_document(context, bucket, VERSIONING, ENABLED, deadline=self._deadline())
-                await keep_document(context, bucket, OBJECT_LOCK, encode_rule(LockRule()), deadline=self._deadline())
+                await store_document(context, bucket, VERSIONING, ENABLED, deadline=self._deadline())
+                await store_document(context, bucket, OBJECT_LOCK, encode_rule(LockRule()), deadline=self._deadline())
             try:  # also where nothing changes: an earlier try may not have reached all shards
                 await self._write(change, old)
             except Conflict as error:
@@ -192,14 +204,14 @@ class Classifier:
     async def _write(self, change: Change, old: _Stored) -> None:
         name, new = change.bucket, encode_classification(change.after)
         if old.row is not None:
-            await keep_document(
+            await store_document(
                 self._context, name, CLASSIFICATION, new, replaces=old.document, deadline=self._deadline()
             )
         else:  # control removes a record that has become empty
             await self._records.put(name, change.after, expected=old.revision)
-            changed(
+            record_audit_change(
                 f"{CLASSIFICATION} of {name}",
-                *(changes.differences(UNCLASSIFIED, rules) for rules in (old.value, change.after)),
+                *(changes.describe_additions(UNCLASSIFIED, rules) for rules in (old.value, change.after)),
             )
 
     async def _stored(self, name: str) -> _Stored:
@@ -209,7 +221,7 @@ class Classifier:
         if name == ALL_BUCKETS:
             return _Stored(value=UNCLASSIFIED)
         row = await fresh_bucket(self._context, name, deadline=self._deadline())
-        document = await kept_document(self._context, name, CLASSIFICATION, deadline=self._deadline())
+        document = await read_document(self._context, name, CLASSIFICATION, deadline=self._deadline())
         return _Stored(value=decode_classification(document), row=row, document=document)
 
     def _has_records(self) -> bool:

@@ -81,9 +81,9 @@ class KeyAges:
         if request.door in _WITH_KEYS and request.credential:
             key = self._meta.view.access_key(request.credential).key
             if key is not None:
-                self.require_young(key, request.bucket)
+                self.check_key_age(key, request.bucket)
 
-    def require_young(self, key: AccessKeyRow, bucket: str) -> None:
+    def check_key_age(self, key: AccessKeyRow, bucket: str) -> None:
         """Raises PermissionDenied crypto.key_too_old if the key is too old and ISO 27001 applies to the bucket."""
         days = AGE_DAYS_MAX[KeyKind.ACCESS_KEY]
         if (self._clock.unix_ms() - stamp_ms(key.created)) // DAY_MS <= days:

@@ -58,7 +58,7 @@ class Proposals:
         self._view = meta.view
         self._records = Records(KIND, Proposal, meta=meta, clock=clock)
 
-    async def offer(self, proposal: Proposal) -> None:
+    async def add_if_new(self, proposal: Proposal) -> None:
         """Stores a proposal, unless this node's control state shows that it exists or that there are too many."""
         known = self._view.records(f"{KIND}/")
         if len(known) < KEPT_MAX and f"{KIND}/{proposal.name}" not in {row.path for row in known}:

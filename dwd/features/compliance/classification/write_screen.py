@@ -16,7 +16,7 @@ import structlog
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import DwError, PermissionDenied
-from dwd.base.formats.classification import Classes, DataClass, lowers
+from dwd.base.formats.classification import Classes, DataClass, is_downgrade
 from dwd.base.formats.compliance import Framework
 from dwd.base.frozen import frozen
 from dwd.base.settings.declaration import Stored
@@ -131,7 +131,7 @@ class WriteScreen:
         return True
 
     def _classes(self, bucket: str, key: str, headers: ObjectHeaders) -> Classes:
-        return self._view.classification(bucket).of(key, headers.tags)
+        return self._view.classification(bucket).classes_of(key, headers.tags)
 
     def _rules_of(self, bucket: str) -> WriteRules:
         stored = self._view.topology()
@@ -153,8 +153,10 @@ class WriteScreen:
         matches = await asyncio.get_running_loop().run_in_executor(self._threads, work)
         try:
             for detector, data_class in matches.items():
-                if lowers(frozenset({data_class}), self._classes(bucket, key, headers)):
-                    await self._proposals.offer(proposal_for(bucket, key, data_class, detector, self._clock.unix_ms()))
+                if is_downgrade(frozenset({data_class}), self._classes(bucket, key, headers)):
+                    await self._proposals.add_if_new(
+                        proposal_for(bucket, key, data_class, detector, self._clock.unix_ms())
+                    )
         except DwError as error:
             _log.info("failed to store a data class proposal", bucket=bucket, code=error.code)
 

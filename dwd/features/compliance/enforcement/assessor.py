@@ -23,8 +23,8 @@ from dwd.features.audit.recording.ports import AuditLog
 from dwd.features.compliance.enforcement.check_store import CheckStore
 from dwd.features.compliance.enforcement.core.catalogue import checks_of, violation
 from dwd.features.compliance.enforcement.core.history import CONFIRM_MS, GAP_MS, NOT_ENABLED, CheckStatus, ScopeStatus
-from dwd.features.compliance.enforcement.core.switches import place_of
-from dwd.features.compliance.enforcement.floors import unmet
+from dwd.features.compliance.enforcement.core.switches import describe_scope
+from dwd.features.compliance.enforcement.floors import find_unmet_floors
 from dwd.features.compliance.enforcement.guards import switches_of
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
@@ -66,7 +66,7 @@ class Assessor:
     async def assess(self, scope: Scope, *, test: bool = False) -> ScopeStatus:
         """Runs the probes and the due self-tests, or all with `test`. Raises control group errors."""
         async with self._lock:
-            old = await self.store.find(scope) if test else self.store.known(scope)
+            old = await self.store.find(scope) if test else self.store.find_cached(scope)
             is_recent = old is not None and self._clock.unix_ms() - old.value.looked_ms <= OUTAGE_MS
             before = {status.check: status for status in old.value.standings} if old and is_recent else {}
             statuses = [
@@ -80,7 +80,7 @@ class Assessor:
             except Conflict:  # another node has looked at the same time
                 return await self._save_status(scope, await self.store.find(scope), statuses)
 
-    async def switched_off(self, scope: Scope) -> ScopeStatus:
+    async def mark_disabled_by_edit(self, scope: Scope) -> ScopeStatus:
         """Marks every check of a scope as violated, because its framework was disabled by a direct database edit."""
         statuses = [_status_from_finding(check, scope, _SWITCHED_OFF) for check in checks_of(scope.framework)]
         async with self._lock:
@@ -131,10 +131,10 @@ class Assessor:
                     )
 
     async def _check_status(self, check: CheckId, scope: Scope, old: CheckStatus | None, *, test: bool) -> CheckStatus:
-        for floor in unmet(scope, self._meta.view.topology()):
+        for floor in find_unmet_floors(scope, self._meta.view.topology()):
             if floor.check is check:
                 hint = "set it with `dwctl settings set`"
-                return _status_from_finding(check, scope, violation(floor.demand, hint))
+                return _status_from_finding(check, scope, violation(floor.requirement, hint))
         if finding := await self.probe(check, scope):
             return _status_from_finding(check, scope, finding)
         now = self._clock.unix_ms()
@@ -191,7 +191,7 @@ def _differs(old: CheckStatus | None, new: CheckStatus) -> bool:
 def _build_events(changed: list[CheckStatus], before: Mapping[CheckId, CheckStatus]) -> Iterator[RecordEvent]:
     for status in changed:
         scope, was_violated = status.scope, status.check in before and before[status.check].state is State.VIOLATED
-        what = f"{status.check} of {scope.framework.label} for {place_of(scope)}"
+        what = f"{status.check} of {scope.framework.label} for {describe_scope(scope)}"
         about = (subjects.bucket(scope.bucket),) if scope.bucket else ()
         if status.state is State.VIOLATED and not was_violated:
             text = f"{what} is violated: {status.why}"

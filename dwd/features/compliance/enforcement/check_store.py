@@ -33,7 +33,7 @@ from dwd.features.compliance.enforcement.core.history import (
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.records.commands import ABSENT, SetRecord, SetRecords
-from dwd.meta.records import Kept, Records, numbered
+from dwd.meta.records import Kept, Records, zero_padded_name
 
 STATUSES, HISTORY, SEARCHES = "compliance.sheet", "compliance.history", "compliance.search"
 ENTRIES_KEPT = 2_000
@@ -42,16 +42,16 @@ CLUSTER = "*"
 
 
 class CheckStore:
-    """Every method except `known` raises the errors of a call to the control group."""
+    """Every method except `find_cached` raises the errors of a call to the control group."""
 
     def __init__(self, *, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
         self._statuses = Records(STATUSES, ScopeStatus, meta=meta, clock=clock)
         self._entries = Records(HISTORY, Entry, meta=meta, clock=clock)
 
-    def known(self, scope: Scope) -> Kept[ScopeStatus] | None:
+    def find_cached(self, scope: Scope) -> Kept[ScopeStatus] | None:
         """Returns the local copy of the scope's status."""
-        return next(iter(self._statuses.known(self._meta.view, folder_of(scope))), None)
+        return next(iter(self._statuses.read_local(self._meta.view, folder_of(scope))), None)
 
     async def find(self, scope: Scope) -> Kept[ScopeStatus] | None:
         return await self._statuses.find(folder_of(scope))
@@ -69,7 +69,10 @@ class CheckStore:
             SetRecord(
                 path=f"{STATUSES}/{folder}", body=to_json(new) if new else b"", expected=old.revision if old else ABSENT
             ),
-            *(SetRecord(path=f"{HISTORY}/{folder}{numbered(entry.at_ms)}", body=to_json(entry)) for entry in entries),
+            *(
+                SetRecord(path=f"{HISTORY}/{folder}{zero_padded_name(entry.at_ms)}", body=to_json(entry))
+                for entry in entries
+            ),
             *(() if new else (SetRecord(path=f"{SEARCHES}/{folder}", body=b""),)),
         )
         command = SetRecords(records=records, events=events)
@@ -79,7 +82,7 @@ class CheckStore:
     async def trim(self, scope: Scope) -> None:
         await self._entries.trim(ENTRIES_KEPT, prefix=folder_of(scope))
 
-    async def standings(self, scope: Scope) -> tuple[CheckStatus, ...]:
+    async def read_check_statuses(self, scope: Scope) -> tuple[CheckStatus, ...]:
         """Returns every check of the framework. Without a bucket, each has its worst state in any enabled scope."""
         now = self._clock.unix_ms()
         results = [result for status in await self._find_relevant_statuses(scope) for result in status.current(now)]

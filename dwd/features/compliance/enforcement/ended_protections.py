@@ -47,7 +47,7 @@ class EndedProtections:
         view = self._meta.view
         if not self._meta.leads(CONTROL_GROUP) or view.topology_or_none() is None:
             return Progress.IDLE
-        after = max([self._searched, *(cursor.value.event for cursor in self._cursors.known(view))])
+        after = max([self._searched, *(cursor.value.event for cursor in self._cursors.read_local(view))])
         page = view.events(ListEvents(after=after, kinds=(ENDED,), limit=EVENTS_A_TURN))
         for event in page.events:
             await self._audit.record(_event(event))

@@ -61,7 +61,7 @@ class Enforcer:
         switches = switches_of(self._view)
         if not switches.scopes:
             return None
-        guard = switches.guard(request.bucket)
+        guard = switches.checks_for(request.bucket)
         waiting = None if request.door is Interface.S3 else self._check_session(request, guard, switches)
         writes = request.effect is Effect.WRITE and request.who  # anonymous callers are refused anyway
         if waiting is None and guard and writes and self._view.bucket(request.bucket) is None:
@@ -92,7 +92,7 @@ class Enforcer:
         if request.headers.get(SIGN_IN_HEADER) == "yes":
             request.notes += "signed-in "
             return self._sessions.sign_in(subject, framework)
-        return self._sessions.use(subject, framework)
+        return self._sessions.record_activity(subject, framework)
 
     def _decide(self, request: Request, guard: Guard, switches: Switches) -> None:
         try:
@@ -118,7 +118,7 @@ class Enforcer:
             require_encrypted(self._view.bucket(request.bucket), guard)
             _require_digest(request, guard)
         elif request.whole is not None and request.action in _COPIES:
-            self._safeguards.require_inside(request.bucket, request.whole.bucket, switches)
+            self._safeguards.check_copy_target(request.bucket, request.whole.bucket, switches)
 
     def _find_grant(self, request: Request, holder: Holder) -> Grant:
         purpose = request.headers.get(PURPOSE_HEADER) or holder.purpose or ""

@@ -36,11 +36,11 @@ class Floor:
     """It concerns only a framework that is enabled for the whole cluster."""
 
     @property
-    def demand(self) -> str:
+    def requirement(self) -> str:
         side = {ge: "at least ", le: "at most "}.get(self.suffices, "")
         return f"{self.setting.name} must be {side}{self.setting.kind.show(self.bound)}"
 
-    def holds(self, stored: Stored) -> bool:
+    def is_met(self, stored: Stored) -> bool:
         return self.suffices(self.setting.of(stored), self.bound)
 
 
@@ -56,10 +56,10 @@ FLOORS = (
 )
 
 
-def unmet(scope: Scope, stored: Stored) -> Iterator[Floor]:
+def find_unmet_floors(scope: Scope, stored: Stored) -> Iterator[Floor]:
     for floor in FLOORS:
         applies = floor.check in checks_of(scope.framework) and floor.only in {None, scope.framework}
-        if applies and not (floor.for_new_buckets and scope.bucket) and not floor.holds(stored):
+        if applies and not (floor.for_new_buckets and scope.bucket) and not floor.is_met(stored):
             yield floor
 
 
@@ -75,7 +75,7 @@ def require_compliant(_context: object, proposal: Proposal) -> None:
             hint="use `dwctl compliance enable` or `dwctl compliance disable`",
         )
     for scope in Switches(proposal.after.by_key).scopes:
-        for floor in unmet(scope, proposal.after):
-            if floor.holds(proposal.before):
+        for floor in find_unmet_floors(scope, proposal.after):
+            if floor.is_met(proposal.before):
                 hint = "keep the current value; `dwctl compliance status` shows where the framework is enabled"
-                raise refusal(floor.check, scope.framework, floor.demand, hint=hint)
+                raise refusal(floor.check, scope.framework, floor.requirement, hint=hint)

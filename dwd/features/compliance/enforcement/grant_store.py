@@ -11,7 +11,7 @@ from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.formats.compliance import CheckId, Framework
 from dwd.base.ids import hex_id
 from dwd.base.limits import CALL_SECONDS
-from dwd.base.remarks import kept_remark
+from dwd.base.remarks import sanitize_remark
 from dwd.base.units import format_duration
 from dwd.features.compliance.enforcement.core.grants import (
     EMERGENCY_SECONDS_MAX,
@@ -57,7 +57,7 @@ class GrantStore:
         """Returns the person behind a request: an operator's certificate names one, and a key must be assigned."""
         if who.startswith("operator/"):
             return Holder(person=who.removeprefix("operator/"))
-        return self.holders.known(credential).get(credential) or self.canary_holders.get(credential)
+        return self.holders.read_cached(credential).get(credential) or self.canary_holders.get(credential)
 
     def require_person(self, request: Request, framework: Framework) -> Holder:
         """Returns the person behind the request. Raises PermissionDenied for a key that is not assigned to anyone."""
@@ -144,7 +144,7 @@ class GrantStore:
 
     async def review(self, emergency_id: str, *, justified: bool, note: str, by: str) -> Grant:
         """Records another person's review, and ends the access. Raises NotFound, PermissionDenied, Conflict."""
-        note = kept_remark(note, "compliance.bad_text", "a note")
+        note = sanitize_remark(note, "compliance.bad_text", "a note")
         emergency, now = await _find(self.emergencies, emergency_id, "break-glass"), self._clock.unix_ms()
         if by in {emergency.person, emergency.by}:
             what, hint = "you cannot review your own emergency access", "ask another admin or an auditor"
@@ -175,7 +175,7 @@ class GrantStore:
 
     def _list_active(self, records: VerifiedRecords[Grant], need: Need) -> list[Grant]:
         row, now = self._meta.view.bucket(need.bucket), self._clock.unix_ms()
-        held = records.known(f"{need.bucket}/{need.person}/").values()
+        held = records.read_cached(f"{need.bucket}/{need.person}/").values()
         return [
             grant
             for grant in held
@@ -185,7 +185,7 @@ class GrantStore:
     async def _build_grant(self, spec: Grant, seconds: int) -> Grant:
         PERSON.check(spec.person)
         KEY.check(spec.prefix)
-        spec = replace(spec, reason=kept_remark(spec.reason, "compliance.bad_text"))
+        spec = replace(spec, reason=sanitize_remark(spec.reason, "compliance.bad_text"))
         row = (await self._meta.read(GetBucket(name=spec.bucket), deadline=self._deadline())).bucket
         if row is None:
             message = f"bucket {spec.bucket[:64]!r} not found"

@@ -6,7 +6,7 @@ from dwd.features.compliance.enforcement.core.switches import Switches
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.view import ControlView
 from dwd.net.middleware.request import Request
-from dwd.objects.s3protocol.signing import version_2_refusal
+from dwd.objects.s3protocol.signing import sigv2_error
 
 _last: list[tuple[Topology | None, Switches]] = [(None, Switches({}))]
 
@@ -20,10 +20,10 @@ def switches_of(view: ControlView) -> Switches:
 
 
 def is_under_a_framework(view: ControlView, bucket: str) -> bool:
-    return bool(switches_of(view).guard(bucket))
+    return bool(switches_of(view).checks_for(bucket))
 
 
 def refuse_signature_v2(view: ControlView, request: Request) -> None:
     """Raises InvalidArgument for Signature Version 2 under any framework, also at the source of a copy."""
     if request.signature_v2 and is_under_a_framework(view, request.bucket):
-        raise version_2_refusal()
+        raise sigv2_error()

@@ -16,7 +16,7 @@ class SettingsRepairs:
     def __init__(self, clock: Clock) -> None:
         self._clock, self._until_ms = clock, 0
 
-    def found_wrong(self, group: GroupId, why: str) -> None:
+    def record_corruption(self, group: GroupId, why: str) -> None:
         if group == CONTROL_GROUP and "table settings " in why:
             self._until_ms = self._clock.unix_ms() + REPAIR_REPORTED_SECONDS * 1000
 

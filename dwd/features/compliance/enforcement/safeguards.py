@@ -13,7 +13,7 @@ from dwd.features.backup.catalogue.entries import policies
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.schedules import schedules
 from dwd.features.compliance.enforcement.core.grants import Need
-from dwd.features.compliance.enforcement.core.switches import Guard, Switches, place_of, refusal
+from dwd.features.compliance.enforcement.core.switches import Guard, Switches, describe_scope, refusal
 from dwd.features.compliance.enforcement.grant_store import GrantStore
 from dwd.features.compliance.enforcement.guards import switches_of
 from dwd.features.drills.watch import SCHEDULES
@@ -21,7 +21,7 @@ from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.rows import BucketRow, Encryption
 from dwd.net.middleware.request import Effect, Interface, Request
 from dwd.objects.access.public import ALL_BLOCKED
-from dwd.objects.access.stored_format import stored_block
+from dwd.objects.access.stored_format import read_public_access_block
 
 OUTLETS = {"logging": "PutBucketLogging", "notification": "PutBucketNotificationConfiguration"}
 """The documents by which a bucket tells others the names of its objects, each with the operation that sets it."""
@@ -59,9 +59,9 @@ class Safeguards:
         if rule := self._rules.get(request.action):
             rule(request, switches)
 
-    def require_inside(self, source: str, target: str, switches: Switches) -> None:
+    def check_copy_target(self, source: str, target: str, switches: Switches) -> None:
         """Refuses a copy unless the target has every framework that restricts egress from the source."""
-        for scope in switches.asking(CheckId.EGRESS):
+        for scope in switches.scopes_requiring(CheckId.EGRESS):
             if scope.bucket in {"", source} and scope.framework not in switches.frameworks(target):
                 hint = (
                     f"enable the framework on the target first: `dwctl compliance enable {scope.framework} "
@@ -73,13 +73,13 @@ class Safeguards:
 
     def policies_of(self, bucket: str) -> Iterator[tuple[str, str]]:
         """Yields (name, repository) for each policy that covers the whole bucket, or with "" the whole cluster."""
-        for policy in self._policies.known(self._view):
+        for policy in self._policies.read_local(self._view):
             if policy.value.scope.bucket in {"", bucket} and not policy.value.scope.prefix:
                 yield policy.name, policy.value.repo
 
     def drills(self) -> list[str]:
         """Returns the scenarios that are drilled on a schedule."""
-        return [entry.name.removeprefix(SCHEDULES) for entry in self._schedules.known(self._view, SCHEDULES)]
+        return [entry.name.removeprefix(SCHEDULES) for entry in self._schedules.read_local(self._view, SCHEDULES)]
 
     def missing_grant(self, job: JobRow) -> str:
         """Returns what a job has to wait for because its starter's grant has ended, or nothing."""
@@ -106,19 +106,19 @@ class Safeguards:
             source = arguments.get("bucket", "")
             target = arguments.get("to_bucket") or source
         elif message.kind == "bucket.mirror" and arguments.get("outward", "no") != "no":
-            if framework := switches.guard(arguments.get("here", "")).get(CheckId.EGRESS):
+            if framework := switches.checks_for(arguments.get("here", "")).get(CheckId.EGRESS):
                 what = "a mirror would copy objects to a server that this cluster cannot protect"
                 raise refusal(CheckId.EGRESS, framework, what, hint="back up the bucket instead; backups are encrypted")
         elif message.kind in {"bucket.mirror", "bucket.import"}:
             target = arguments.get("here", "")
         if source:
-            self.require_inside(source, target, switches)
-        require_encrypted(self._view.bucket(target[:64]), switches.guard(target))
+            self.check_copy_target(source, target, switches)
+        require_encrypted(self._view.bucket(target[:64]), switches.checks_for(target))
         for access in accesses:
             self._require_grant(request, *access, switches)
 
     def _require_grant(self, request: Request, effect: Effect, bucket: str, prefix: str, switches: Switches) -> None:
-        if bucket and CheckId.PURPOSE in (guard := switches.guard(bucket)):
+        if bucket and CheckId.PURPOSE in (guard := switches.checks_for(bucket)):
             holder = self._access.require_person(request, guard[CheckId.UNIQUE_USER])
             need = Need(holder.person, bucket[:64], effect, prefix, holder.purpose or "")
             request.purpose = self._access.grant_for(need).purpose.value
@@ -133,9 +133,9 @@ class Safeguards:
 
     def _keep_private(self, request: Request, switches: Switches) -> None:
         """Refuses to lift a complete public access block. An incomplete one may be changed, so it can be fixed."""
-        framework = switches.guard(request.bucket).get(CheckId.EGRESS)
+        framework = switches.checks_for(request.bucket).get(CheckId.EGRESS)
         lifts = getattr(request.message, "allow_public", True)
-        if framework and lifts and stored_block(self._view.documents(request.bucket)) == ALL_BLOCKED:
+        if framework and lifts and read_public_access_block(self._view.documents(request.bucket)) == ALL_BLOCKED:
             what, hint = "public access must stay blocked", "list each user in the bucket policy instead"
             raise refusal(CheckId.EGRESS, framework, what, hint=hint)
 
@@ -144,16 +144,19 @@ class Safeguards:
 
         The same operation removes them, so it is allowed while they are configured.
         """
-        framework, documents = switches.guard(request.bucket).get(CheckId.EGRESS), self._view.documents(request.bucket)
+        framework, documents = (
+            switches.checks_for(request.bucket).get(CheckId.EGRESS),
+            self._view.documents(request.bucket),
+        )
         if framework and not any(documents.get(kind) for kind, action in OUTLETS.items() if action == request.action):
             what = "access logs and notifications would expose object names"
             raise refusal(CheckId.EGRESS, framework, what, hint="use `dwctl audit query` instead")
 
     def _keep_backups(self, request: Request, switches: Switches) -> None:
         message: Any = request.message
-        for scope in switches.asking(CheckId.BACKUPS):
+        for scope in switches.scopes_requiring(CheckId.BACKUPS):
             if _is_last(request, message.name, [name for name, _ in self.policies_of(scope.bucket)]):
-                what = f"{message.name} is the last backup policy that covers {place_of(scope)}"
+                what = f"{message.name} is the last backup policy that covers {describe_scope(scope)}"
                 raise refusal(CheckId.BACKUPS, scope.framework, what, hint="create another policy first")
 
     def _keep_drills(self, request: Request, switches: Switches) -> None:
@@ -185,7 +188,7 @@ def _is_last(request: Request, name: str, names: list[str]) -> bool:
 
 def _keep_encryption(request: Request, switches: Switches) -> None:
     """Refuses to turn encryption off, or to reset it to the cluster's default, which may be off."""
-    framework = switches.guard(request.bucket).get(CheckId.ENCRYPTION)
+    framework = switches.checks_for(request.bucket).get(CheckId.ENCRYPTION)
     if framework and getattr(request.message, "encryption", "off") not in {"", "on"}:
         raise refusal(
             CheckId.ENCRYPTION,
@@ -197,14 +200,14 @@ def _keep_encryption(request: Request, switches: Switches) -> None:
 
 def _forbid_merge_hooks(request: Request, switches: Switches) -> None:
     message: Any = request.message
-    framework = switches.guard(request.bucket).get(CheckId.EGRESS)
+    framework = switches.checks_for(request.bucket).get(CheckId.EGRESS)
     if framework and (message.hook or getattr(message, "keep", "") == "merged"):
         what, hint = "a webhook would receive the objects that it merges", "keep one version, or both"
         raise refusal(CheckId.EGRESS, framework, what, hint=hint)
 
 
 def _forbid_share_links(request: Request, switches: Switches) -> None:
-    if framework := switches.guard(request.bucket).get(CheckId.EGRESS):
+    if framework := switches.checks_for(request.bucket).get(CheckId.EGRESS):
         what, hint = (
             "share links are not allowed, because anyone can use them",
             "give the person their own key and grant",

@@ -108,11 +108,11 @@ class SelfTestClient:
 
     async def s3(self, persona: Persona, bucket: str, request: S3Request, *, plain: bool = False) -> Answer:
         """Sends one request with a key of its own. Raises as `send` does."""
-        with self.issued(persona, bucket) as keys:
+        with self.issue_temporary_keys(persona, bucket) as keys:
             return await self.send(None if persona is Persona.STRANGER else keys, bucket, request, plain=plain)
 
     @contextmanager
-    def issued(self, persona: Persona, bucket: str) -> Iterator[Keys]:
+    def issue_temporary_keys(self, persona: Persona, bucket: str) -> Iterator[Keys]:
         key = new_access_key()
         caller = Caller(user=NAME, access_key=key.id, admin=persona is Persona.OWNER)
         self.keys[key.id] = Credential(caller=caller, secret=key.secret)

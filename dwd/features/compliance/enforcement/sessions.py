@@ -54,7 +54,7 @@ class Sessions:
     def limit_ms(self) -> int:
         return LOGOFF.of(self._meta.view.topology()) * 1_000
 
-    def use(self, subject: str, framework: Framework) -> Awaitable[None] | None:
+    def record_activity(self, subject: str, framework: Framework) -> Awaitable[None] | None:
         """Records activity.
 
         If the session seems expired, returns an awaitable that rechecks it, and raises PermissionDenied if it has
@@ -128,4 +128,4 @@ class Sessions:
         return stamp_ms(row.created) if row is not None and row.created_by.startswith(SINGLE_SIGN_ON) else 0
 
     def _saved(self, subject: str) -> int:
-        return max((use.value.at_ms for use in self._records.known(self._meta.view, f"{subject}/")), default=0)
+        return max((use.value.at_ms for use in self._records.read_local(self._meta.view, f"{subject}/")), default=0)

@@ -18,9 +18,14 @@ from dwd.base.settings.keys import split_key
 from dwd.base.settings.proposal import Texts
 from dwd.base.units import first_few
 from dwd.features.compliance.enforcement.check_store import STATUSES
-from dwd.features.compliance.enforcement.core.baseline import Baseline, advanced, differing, taken
+from dwd.features.compliance.enforcement.core.baseline import (
+    Baseline,
+    advance_baseline,
+    find_changed_keys,
+    make_baseline,
+)
 from dwd.features.compliance.enforcement.core.switches import is_switch
-from dwd.features.compliance.enforcement.floors import unmet
+from dwd.features.compliance.enforcement.floors import find_unmet_floors
 from dwd.features.compliance.enforcement.repairs import SettingsRepairs
 from dwd.features.compliance.enforcement.verified_records import VerifiedRecords
 from dwd.meta.client import MetaClient
@@ -70,13 +75,13 @@ class SettingsWatch:
         view = self._meta.view
         if is_sealed := view.has_records(KIND):
             expected, _ = self.look()
-            if expected and self._meta.leads(CONTROL_GROUP) and expected != self._baselines.known().get(_ONE):
+            if expected and self._meta.leads(CONTROL_GROUP) and expected != self._baselines.read_cached().get(_ONE):
                 await self._baselines.put(_ONE, expected)
         elif self._meta.version(CONTROL_GROUP) < RECORDS_VERSION:
             return Progress.IDLE
         # Violations are told before any framework is enabled, so that its first assessment is right.
         own, nothing = hex_id(self._node), Drift(what="")
-        reported = next((record.value for record in self._drifts.known(view, own)), nothing)
+        reported = next((record.value for record in self._drifts.read_local(view, own)), nothing)
         drift = Drift(what=self._own_drift() if is_sealed else reported.what, violations=self._own_violations())
         if drift != reported:
             await (self._drifts.remove(own) if drift == nothing else self._drifts.put(own, drift))
@@ -85,29 +90,29 @@ class SettingsWatch:
     def violation_elsewhere(self, check: CheckId) -> CheckFinding | None:
         """Returns what another member has reported of its own configuration."""
         topology = self._meta.view.topology()
-        for record in self._drifts.known(self._meta.view):
+        for record in self._drifts.read_local(self._meta.view):
             node = NodeId(parse_hex_id(record.name))
             if node != self._node and topology.node(node) and (finding := record.value.violations.get(check)):
                 return replace(finding, why=f"{finding.why} ({node_name(topology, node)})")
         return None
 
-    async def seal(self) -> None:
+    async def save_baseline(self) -> None:
         """Saves the current settings as the baseline, unless a valid one exists."""
         _ = [name async for name, _ in self._baselines.each()]
         if self.look()[0] is None:
             rows, history = self._meta.view.stored_settings()
-            await self._baselines.put(_ONE, taken(filter(self._is_setting, rows), history.version))
+            await self._baselines.put(_ONE, make_baseline(filter(self._is_setting, rows), history.version))
 
-    async def take_over(self, scope: Scope) -> None:
+    async def finish_enabling(self, scope: Scope) -> None:
         """Finishes enabling a framework that another region switched on.
 
         It saves the first baseline and applies the required settings. Raises Conflict if they change meanwhile.
         """
         view = self._meta.view
         if not view.has_records(KIND) and not view.has_records(STATUSES):  # else a direct edit removed the baseline
-            await self.seal()
+            await self.save_baseline()
         rows, history = view.stored_settings()
-        floors = unmet(scope, Texts({row.name: row.value for row in rows}))
+        floors = find_unmet_floors(scope, Texts({row.name: row.value for row in rows}))
         if edits := tuple(
             SettingEdit(key=floor.setting.name, value=floor.setting.kind.store(floor.bound)) for floor in floors
         ):
@@ -117,16 +122,16 @@ class SettingsWatch:
 
     def look(self) -> tuple[Baseline | None, dict[str, str]]:
         """Returns the expected settings, or None if they cannot be determined, and the stored settings."""
-        baseline = self._baselines.known().get(_ONE)
+        baseline = self._baselines.read_cached().get(_ONE)
         rows, history = self._meta.view.stored_settings()
         stored = {row.name: row.value for row in rows if self._is_setting(row) and not self._is_orphan(row.name)}
-        return baseline and advanced(baseline, history, self._is_orphan), stored
+        return baseline and advance_baseline(baseline, history, self._is_orphan), stored
 
     def drift(self) -> str:
         """Says what was changed by hand on any node. It is empty while all is well."""
         view = self._meta.view
         topology = view.topology()
-        reported = {NodeId(parse_hex_id(record.name)): record.value.what for record in self._drifts.known(view)}
+        reported = {NodeId(parse_hex_id(record.name)): record.value.what for record in self._drifts.read_local(view)}
         reported[self._node] = self._own_drift()
         messages = (
             f"on {node_name(topology, node)}, {what}" for node, what in reported.items() if what and topology.node(node)
@@ -137,7 +142,7 @@ class SettingsWatch:
         expected, stored = self.look()
         if expected is None:
             return BROKEN
-        keys = differing(
+        keys = find_changed_keys(
             {key: text for key, text in expected.texts().items() if split_key(key)[0] in self._names}, stored
         )
         if keys:

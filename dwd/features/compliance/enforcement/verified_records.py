@@ -13,7 +13,7 @@ from dwd.base.json_form import from_json, to_json
 from dwd.base.limits import CALL_SECONDS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow
-from dwd.meta.records import Records, each_row, until_uncontended
+from dwd.meta.records import Records, iter_record_rows, retry_on_conflict
 from dwd.net.keys.keyring import Keyring
 from dwd.net.pki.rewrap import RECORD_PURPOSE
 
@@ -31,7 +31,7 @@ class VerifiedRecords(Generic[V]):
         self._ring = ring.for_purpose(RECORD_PURPOSE)
         self._opened: dict[str, tuple[tuple[RecordRow, ...], dict[str, V]]] = {}
 
-    def known(self, prefix: str = "") -> dict[str, V]:
+    def read_cached(self, prefix: str = "") -> dict[str, V]:
         """Returns the first page of the local copy, by name. The result is cached until a record changes."""
         rows = self._meta.view.records(self._folder + prefix)
         seen, values = self._opened.get(prefix, (None, {}))
@@ -45,7 +45,9 @@ class VerifiedRecords(Generic[V]):
     async def each(self, prefix: str = "") -> AsyncIterator[tuple[str, V]]:
         """Yields the current names and values from the control group. The local copy is then equally recent."""
         meta, query = self._meta, ListRecords(prefix=self._folder + prefix, limit=100)
-        async for row in each_row(lambda page: meta.read(page, deadline=self._clock.monotonic() + CALL_SECONDS), query):
+        async for row in iter_record_rows(
+            lambda page: meta.read(page, deadline=self._clock.monotonic() + CALL_SECONDS), query
+        ):
             if opened := self._open(row):
                 yield opened
 
@@ -65,7 +67,7 @@ class VerifiedRecords(Generic[V]):
             await self.put(name, value, expected=row.revision if row else ABSENT)
             return value
 
-        return await until_uncontended(path, attempt)
+        return await retry_on_conflict(path, attempt)
 
     async def remove(self, name: str) -> None:
         await self._records.remove(name)

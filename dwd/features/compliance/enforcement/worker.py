@@ -58,10 +58,10 @@ class ComplianceWorker:
         """Assesses a scope, or ends its history if the API disabled it. Switching it off by hand ends nothing."""
         if scope in switches_of(self._meta.view).scopes:
             if scope not in self.violations:  # it has no status, so the API never enabled it here
-                await self._watch.take_over(scope)
+                await self._watch.finish_enabling(scope)
             self.violations[scope] = _count_violations(await self._assessor.assess(scope))
         elif (expected := self._watch.look()[0]) is None or scope in Switches(expected.texts()).scopes:
-            self.violations[scope] = _count_violations(await self._assessor.switched_off(scope))
+            self.violations[scope] = _count_violations(await self._assessor.mark_disabled_by_edit(scope))
         else:
             await self._assessor.close(scope)
             self.violations.pop(scope, None)

@@ -27,7 +27,7 @@ from dwd.objects.access.decide import BucketRules
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.stored_format import bucket_rules
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 CANARY = "dwd:review-"
 """The name prefix of the user that the self-test expires. No other user name has a colon."""
@@ -64,7 +64,7 @@ class Holders:
         tokens = (row async for row in self._list_tokens() if row.standing is Standing.ENABLED)
         return entries + [_describe_token(row) async for row in tokens if row.expires_unix_ms > now_ms]
 
-    async def with_rights(self) -> list[Entry]:
+    async def list_all_access(self) -> list[Entry]:
         """Returns the accounts with their keys and their rights to buckets, and what buckets grant to everyone."""
         accounts, granted = await self.accounts(), await self._collect_bucket_rights()
         accounts += [Entry(holder=EVERYONE, rights=())] if granted[EVERYONE] else []
@@ -103,7 +103,7 @@ class Holders:
         with_acls = defaultdict[str, list[str]](list)
         for page in view.bucket_pages():
             for row in page:
-                rules = await in_turns(bucket_rules(row.name, row.owner, view.documents(row.name)))
+                rules = await run_in_steps(bucket_rules(row.name, row.owner, view.documents(row.name)))
                 for holder, right in _list_grants(row.name, rules):
                     granted[holder].append(right)
                 if rules.ownership is not Ownership.ENFORCED:
@@ -153,24 +153,26 @@ def _describe_user(row: UserRow, view: ControlView) -> Entry:
     iam_record = view.iam(Entity.USER, row.name)
     rights = (
         *(("admin of all buckets",) if row.admin else ()),
-        *(f"policy {name}" for name in Entity.POLICY.among(iam_record)),
+        *(f"policy {name}" for name in Entity.POLICY.list_referenced(iam_record)),
         *(
             _format_policies(view, kind, name)
             for kind in (Entity.GROUP, Entity.ROLE)
-            for name in kind.among(iam_record)
+            for name in kind.list_referenced(iam_record)
         ),
     )
     return Entry(holder=f"user/{row.name}", created=row.created, admin=row.admin, rights=rights)
 
 
 def _format_policies(view: ControlView, kind: Entity, name: str) -> str:
-    return f"{kind.label} {name} with the policies {', '.join(Entity.POLICY.among(view.iam(kind, name))) or 'none'}"
+    return f"{kind.label} {name} with the policies {', '.join(Entity.POLICY.list_referenced(view.iam(kind, name))) or 'none'}"
 
 
 def _describe_role(view: ControlView, name: str) -> Entry:
     role = view.iam(Entity.ROLE, name)
-    trusted = (f"assumed by tokens of {provider} with {role.get(CLAIMS)}" for provider in Entity.PROVIDER.among(role))
-    policies = (f"policy {policy}" for policy in Entity.POLICY.among(role))
+    trusted = (
+        f"assumed by tokens of {provider} with {role.get(CLAIMS)}" for provider in Entity.PROVIDER.list_referenced(role)
+    )
+    policies = (f"policy {policy}" for policy in Entity.POLICY.list_referenced(role))
     return Entry(holder=ROLE + name, created=stamp_of(int(role[CREATED])), rights=(*trusted, *policies))
 
 

@@ -29,7 +29,7 @@ from dwd.features.compliance.settings import INCIDENT_SILENCE
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import ListEvents, RecordEvent, Severity
 from dwd.meta.core.control.records.commands import ABSENT, SetRecord, SetRecords
-from dwd.meta.records import Kept, Records, numbered, until_uncontended
+from dwd.meta.records import Kept, Records, retry_on_conflict, zero_padded_name
 
 OPEN_MAX = 200
 INCIDENTS_MAX = 10_000
@@ -82,27 +82,29 @@ class Incidents:
                 updated_unix_ms=now_ms,
             )
             first = replace(change, status=rules.OPEN, severity=change.severity or "medium", owner=change.owner or by)
-            incident, timeline = rules.changed(blank, Timeline(), first, by=by, now_ms=now_ms)
+            incident, timeline = rules.apply_incident_change(blank, Timeline(), first, by=by, now_ms=now_ms)
             set_count = SetRecord(
                 path=f"{_COUNT}/all", body=to_json(_Count(number)), expected=count.revision if count else ABSENT
             )
             await self._store(incident, timeline, "opened", revision=ABSENT, also=(set_count,))
             return incident
 
-        return await until_uncontended("incidents", attempt)
+        return await retry_on_conflict("incidents", attempt)
 
     async def change(self, name: str, change: Change, *, by: str) -> Incident:
         """Updates or closes an incident. Raises NotFound, InvalidArgument, Conflict."""
 
         async def attempt() -> Incident:
             old, stored = await self._find(name)
-            incident, timeline = rules.changed(old, stored.value, change, by=by, now_ms=self._clock.unix_ms())
+            incident, timeline = rules.apply_incident_change(
+                old, stored.value, change, by=by, now_ms=self._clock.unix_ms()
+            )
             await self._store(
                 incident, timeline, CLOSED if change.status == CLOSED else "updated", revision=stored.revision
             )
             return incident
 
-        return await until_uncontended("incidents", attempt)
+        return await retry_on_conflict("incidents", attempt)
 
     async def show(self, name: str) -> tuple[Incident, Timeline]:
         """Returns an incident and its timeline, with the events up to now if it is open. Raises NotFound."""
@@ -130,7 +132,7 @@ class Incidents:
         """Reports open incidents without a recent update, for the check operations.incidents."""
         view = self._meta.view
         oldest_ms = self._clock.unix_ms() - INCIDENT_SILENCE.of(view.topology()) * 1000
-        silent = [record.value.id for record in self._open.known(view) if record.value.updated_unix_ms < oldest_ms]
+        silent = [record.value.id for record in self._open.read_local(view) if record.value.updated_unix_ms < oldest_ms]
         if not silent:
             return None
         hint = f"add an update with `dwctl incident update {silent[0]} --note TEXT`"
@@ -142,7 +144,7 @@ class Incidents:
             id="i0", title="", severity="", owner="", began_unix_ms=0, opened_unix_ms=0, updated_unix_ms=0
         )
         try:
-            rules.changed(canary, Timeline(), Change(status=CLOSED), by="", now_ms=0)
+            rules.apply_incident_change(canary, Timeline(), Change(status=CLOSED), by="", now_ms=0)
         except InvalidArgument:
             return "closing a test incident without a cause was rejected"
         raise NotRefused("incident.not_refused", "an incident could be closed without a cause")
@@ -199,4 +201,4 @@ class Incidents:
 
 
 def _to_key(name: str) -> str:
-    return numbered(parse_number(name.removeprefix("i")) or 0)
+    return zero_padded_name(parse_number(name.removeprefix("i")) or 0)

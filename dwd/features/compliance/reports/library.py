@@ -13,7 +13,7 @@ from dwd.runtime.pinned_package import read_data
 
 
 @cache
-def library() -> Library:
+def load_control_library() -> Library:
     """Loads and caches the catalogs. The first call is slow, so make it off the event loop."""
     checks = {CheckId(name): Implementation(**_freeze_lists(row)) for name, row in _read("checks").items()}
     return Library(

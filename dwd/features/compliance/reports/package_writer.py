@@ -41,7 +41,7 @@ class Member:
     """The samples that a report shows for this file."""
 
 
-async def packed(
+async def stream_zip_package(
     members: AsyncIterable[Member],
     heading: Mapping[str, object],
     sign: Callable[[bytes], Awaitable[bytes]],

@@ -31,8 +31,8 @@ from dwd.features.compliance.reports.core.reviews import (
     Entry,
     Review,
     Stage,
+    check_review_schedule,
     decisions_when_due,
-    finding_of,
     reason_to_spare,
 )
 from dwd.features.compliance.reports.holders import CANARY, Holders
@@ -44,7 +44,7 @@ from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.queries import GetUser
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.core.control.rows import Standing
-from dwd.meta.records import Kept, Records, numbered
+from dwd.meta.records import Kept, Records, zero_padded_name
 from dwd.runtime.worker import Progress
 
 REVIEWS_KEPT = 100
@@ -81,9 +81,9 @@ class Reviews:
         self._pages = Records("review.page", _Page, meta=meta, clock=clock)
         self.holders = holders
 
-    def known(self) -> list[Review]:
+    def list_local(self) -> list[Review]:
         """Returns all reviews from this node's copy of the control group, oldest first."""
-        return [record.value.review for record in self._heads.known(self._meta.view)]
+        return [record.value.review for record in self._heads.read_local(self._meta.view)]
 
     async def history(self) -> list[Review]:
         """Returns all reviews, oldest first."""
@@ -105,7 +105,7 @@ class Reviews:
         if last and last.stage is Stage.OPEN:
             hint = "complete it, or run `dwctl compliance review cancel`"
             raise AlreadyExists("review.open", f"access review {last.id} is still open", hint=hint)
-        entries, now_ms = await self.holders.with_rights(), self._clock.unix_ms()
+        entries, now_ms = await self.holders.list_all_access(), self._clock.unix_ms()
         if len(entries) > HOLDERS_MAX:
             message = f"a review can cover at most {HOLDERS_MAX:,} access holders"
             raise Conflict("review.too_many", message, hint="disable the users and tokens that are not needed")
@@ -114,7 +114,7 @@ class Reviews:
         review = Review(id=name, by=by, opened_unix_ms=now_ms, due_unix_ms=due_ms, holders=len(entries))
         for start in range(0, len(entries), PAGE_ENTRIES):
             page = _Page(tuple(entries[start : start + PAGE_ENTRIES]))
-            await self._pages.put(f"{_to_key(name)}/{draft}/{numbered(start)}", page)
+            await self._pages.put(f"{_to_key(name)}/{draft}/{zero_padded_name(start)}", page)
         await self._heads.trim(REVIEWS_KEPT - 1, details=self._pages)
         await self._heads.put(_to_key(name), _Head(review=review, draft=draft), expected=ABSENT)
         await self._record_event(review, "opened", f"was opened, and is due at {format_time(due_ms)}", by=by)
@@ -269,7 +269,7 @@ def _select_undecided(entries: Sequence[Entry], holders: Collection[str], *repea
 
 
 def _to_key(name: str) -> str:
-    return numbered(parse_number(name.removeprefix("r")) or 0)
+    return zero_padded_name(parse_number(name.removeprefix("r")) or 0)
 
 
 class ReviewWatch:
@@ -284,14 +284,16 @@ class ReviewWatch:
     async def work(self) -> Progress:
         if self._meta.leads(CONTROL_GROUP):
             now_ms = self._clock.unix_ms()
-            if any(review.stage is Stage.OPEN and review.due_unix_ms <= now_ms for review in self._reviews.known()):
+            if any(
+                review.stage is Stage.OPEN and review.due_unix_ms <= now_ms for review in self._reviews.list_local()
+            ):
                 with suppress(NotFound):  # somebody has finished it just now
                     await self._reviews.expire_overdue()
         return Progress.IDLE
 
     async def probe(self, _scope: Scope) -> CheckFinding | None:
         interval_ms = REVIEW_INTERVAL.of(self._meta.view.topology()) * 1000
-        return finding_of(self._reviews.known(), interval_ms=interval_ms, now_ms=self._clock.unix_ms())
+        return check_review_schedule(self._reviews.list_local(), interval_ms=interval_ms, now_ms=self._clock.unix_ms())
 
     async def self_test(self, _scope: Scope) -> str:
         """Expires a test user that has no keys. Its name includes the cluster ID, because regions share users."""

@@ -26,7 +26,7 @@ from dwd.net.rpc.channels import ChannelKind
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
 from dwd.runtime.observability import increments, recent_lines
 from dwd.runtime.observability.exposition import render
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 MACHINE = "machine.json"
 PIECE_SECONDS = LOOK_SECONDS + 2.0
@@ -79,7 +79,7 @@ async def _probe_peer(context: FeatureContext, row: NodeRow) -> str:
 
 async def _dump_metrics(_context: FeatureContext) -> bytes:
     await increments.gather()
-    return b"".join(await in_turns(render()))
+    return b"".join(await run_in_steps(render()))
 
 
 async def _dump_stacks(_context: FeatureContext) -> bytes:

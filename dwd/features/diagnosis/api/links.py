@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from dwd.api.admin.context import PEER_SECONDS
 from dwd.base.errors import DwError
 from dwd.base.ids import NodeId, hex_id
-from dwd.base.units import natural
+from dwd.base.units import natural_sort_key
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.rows import NodeRow
 from dwd.net.rpc.calls import call
@@ -32,7 +32,7 @@ async def show_links(context: FeatureContext) -> pb.ShowLinksReply:
     async def fetch_links(row: NodeRow) -> None:
         try:
             if row.node == context.node:
-                links = await links_here(context)
+                links = await probe_local_links(context)
             else:
                 stub = stub_of(context, row.node)
                 links = await call(stub.GetLinks, pb.GetLinksRequest(), seconds=ASK_SECONDS, mutation=False)
@@ -42,10 +42,10 @@ async def show_links(context: FeatureContext) -> pb.ShowLinksReply:
 
     rows = context.meta.view.topology().nodes
     await for_each_concurrent(rows, fetch_links, at_once=ASKED_AT_ONCE)
-    return pb.ShowLinksReply(nodes=[by_node[name] for name in sorted(by_node, key=natural)])
+    return pb.ShowLinksReply(nodes=[by_node[name] for name in sorted(by_node, key=natural_sort_key)])
 
 
-async def links_here(context: FeatureContext) -> pb.NodeLinks:
+async def probe_local_links(context: FeatureContext) -> pb.NodeLinks:
     """Tests the routes of this node."""
     peers = {row.node for row in neighbours(context, TESTED_MAX)}
 
@@ -58,7 +58,7 @@ async def links_here(context: FeatureContext) -> pb.NodeLinks:
 
     detours = context.routes.detours()
     links = await map_concurrent(peers | detours.keys(), test_link)
-    return pb.NodeLinks(links=sorted(links, key=lambda result: natural(result.to)))
+    return pb.NodeLinks(links=sorted(links, key=lambda result: natural_sort_key(result.to)))
 
 
 def name_of(context: FeatureContext, node: NodeId) -> str:

@@ -77,7 +77,7 @@ class Measurer:
         match part:
             case Part.DISK:
                 return {
-                    str(path): partial(run, f"measure {path}", partial(benchmarks.disk, path, context.clock))
+                    str(path): partial(run, f"measure {path}", partial(benchmarks.measure_disk, path, context.clock))
                     for path in (installation.data, *installation.devices)
                 }
             case Part.NETWORK:
@@ -85,7 +85,9 @@ class Measurer:
                     row.name: partial(self._measure_link, row.node, row.name) for row in neighbours(context, PEERS_MAX)
                 }
             case Part.CODEC:
-                return {benchmarks.PROFILE: partial(run, "measure codec", partial(benchmarks.codec, context.clock))}
+                return {
+                    benchmarks.PROFILE: partial(run, "measure codec", partial(benchmarks.measure_codec, context.clock))
+                }
             case Part.COMMIT:
                 return {"control": self._measure_commit}
             case _:
@@ -103,8 +105,8 @@ class Measurer:
 
         trips, sends = await self._time_calls(partial(ping, self._context, node)), await self._time_calls(send)
         return [
-            benchmarks.time_of(normal.ROUND_TRIP, name, trips),
-            benchmarks.rate_of(normal.SEND, name, sends, STREAMS * CHUNK_BYTES),
+            benchmarks.latency_figure(normal.ROUND_TRIP, name, trips),
+            benchmarks.throughput_figure(normal.SEND, name, sends, STREAMS * CHUNK_BYTES),
         ]
 
     async def _measure_commit(self) -> list[Figure]:
@@ -114,8 +116,8 @@ class Measurer:
         )
         reads = await self._time_calls(lambda: meta.read(ListRecords(prefix=ABSENT_RECORD, limit=1), deadline=deadline))
         return [
-            benchmarks.time_of(normal.COMMIT, "control", commits),
-            benchmarks.time_of(normal.QUORUM_READ, "control", reads),
+            benchmarks.latency_figure(normal.COMMIT, "control", commits),
+            benchmarks.latency_figure(normal.QUORUM_READ, "control", reads),
         ]
 
     async def _time_calls(self, work: Callable[[], Awaitable[object]]) -> list[float]:

@@ -14,7 +14,7 @@ import grpc
 from dwd.api.admin.context import PEER_SECONDS
 from dwd.api.admin.events.reader import read_history
 from dwd.api.admin.rpc.events import event_message
-from dwd.api.admin.rpc.healing import cluster_healing
+from dwd.api.admin.rpc.healing import fetch_heal_status
 from dwd.api.admin.rpc.jobs import job_info
 from dwd.api.admin.rpc.shards import ShardsServicer
 from dwd.api.admin.rpc.status import cluster_status
@@ -68,7 +68,7 @@ class DiagnosisServicer(diagnosis_pb2_grpc.DiagnosisServicer):
         return await overview(self._context)
 
     async def GetTraffic(self, request: pb.GetTrafficRequest, context: Context) -> pb.NodeTraffic:
-        return await traffic_here(self._context)
+        return await read_local_traffic(self._context)
 
     async def GetPiece(self, request: pb.GetPieceRequest, context: Context) -> pb.Piece:
         return await bundle_files.bundle_file(self._context, self._node(request.node), request.name)
@@ -80,7 +80,7 @@ class DiagnosisServicer(diagnosis_pb2_grpc.DiagnosisServicer):
         return await links.show_links(self._context)
 
     async def GetLinks(self, request: pb.GetLinksRequest, context: Context) -> pb.NodeLinks:
-        return await links.links_here(self._context)
+        return await links.probe_local_links(self._context)
 
     async def Ping(self, request: pb.PingRequest, context: Context) -> pb.PingReply:
         return pb.PingReply()
@@ -97,7 +97,7 @@ async def overview(context: FeatureContext) -> pb.Overview:
     nodes = context.meta.view.topology().nodes
     status, heal, traffic, shards, (history, _) = await asyncio.gather(
         cluster_status(context),
-        cluster_healing(context),
+        fetch_heal_status(context),
         map_concurrent(nodes, lambda row: _fetch_traffic(context, row.node)),
         ShardsServicer(context).listing(),
         read_history(context, ListEvents(latest=True, limit=EVENTS_MAX), led=False),
@@ -115,7 +115,7 @@ async def overview(context: FeatureContext) -> pb.Overview:
 
 async def _fetch_traffic(context: FeatureContext, node: NodeId) -> pb.NodeTraffic | None:
     if node == context.node:
-        return await traffic_here(context)
+        return await read_local_traffic(context)
     try:
         stub = stub_of(context, node)
         return await call(stub.GetTraffic, pb.GetTrafficRequest(), seconds=PEER_SECONDS, mutation=False)
@@ -123,7 +123,7 @@ async def _fetch_traffic(context: FeatureContext, node: NodeId) -> pb.NodeTraffi
         return None
 
 
-async def traffic_here(context: FeatureContext) -> pb.NodeTraffic:
+async def read_local_traffic(context: FeatureContext) -> pb.NodeTraffic:
     """Returns this node's S3 traffic counters, including those of its gateway workers."""
     await increments.gather()
     traffic = pb.NodeTraffic(node=hex_id(context.node), uptime_seconds=context.clock.monotonic() - context.started)

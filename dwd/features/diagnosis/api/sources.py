@@ -15,7 +15,7 @@ from dwd.api.admin.rpc.status import cluster_status
 from dwd.api.admin.rpc.workers import list_workers
 from dwd.base.ids import hex_id, job_name, stamp_ms
 from dwd.base.json_form import from_json
-from dwd.base.units import DAY_MS, first_few, natural
+from dwd.base.units import DAY_MS, first_few, natural_sort_key
 from dwd.blocks.placement.core.choice import choose
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
@@ -114,7 +114,7 @@ async def machines(context: FeatureContext) -> Addition:
     async def fetch(row: NodeRow) -> Machine:
         return replace(from_json(Machine, (await bundle_file(context, row.node, MACHINE)).content), node=row.name)
 
-    rows = sorted(context.meta.view.topology().nodes, key=lambda row: natural(row.name))
+    rows = sorted(context.meta.view.topology().nodes, key=lambda row: natural_sort_key(row.name))
     reports = tuple((await fan_out(rows, fetch)).values())
     responded = {report.node for report in reports}
     return lambda facts: replace(
@@ -253,7 +253,7 @@ async def goals(context: FeatureContext) -> Addition:
                 only_at_risk=verdict.state is GoalState.AT_RISK,
                 reason=verdict.reason,
             )
-            for aim, verdict in await context.survival.assessor.verdicts(page)
+            for aim, verdict in await context.survival.assessor.check_goals(page)
             if verdict.state is not GoalState.KEPT
         ]
         await asyncio.sleep(0)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from enum import StrEnum
 
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.frozen import frozen
 from dwd.base.units import format_duration
 
@@ -34,7 +34,7 @@ class Figure:
         return self.seconds is not None and self.seconds <= self.objective_seconds
 
     def __str__(self) -> str:
-        return f"{shown(self.seconds)} (objective {shown(self.objective_seconds)})"
+        return f"{format_recovery_time(self.seconds)} (objective {format_recovery_time(self.objective_seconds)})"
 
 
 @frozen
@@ -99,7 +99,7 @@ class Report:
         overall, client = self.rto, self.client_rto
         return client if client and overall.seconds is not None and (client.seconds or 0) > overall.seconds else overall
 
-    def point(self) -> Point:
+    def trend_point(self) -> Point:
         return Point(
             job=self.job,
             began_unix_ms=self.began_unix_ms,
@@ -109,7 +109,7 @@ class Report:
         )
 
 
-def judged(report: Report) -> Report:
+def with_verdict(report: Report) -> Report:
     """Judges a drill that ran to its end. It passes if every check holds and every figure meets its objective."""
     failures = (
         *_list_failed_checks(report),
@@ -118,12 +118,12 @@ def judged(report: Report) -> Report:
     return replace(report, result=Result.FAILED if failures else Result.PASSED, failures=failures)
 
 
-def broken_off(report: Report, result: Result, reason: str) -> Report:
+def with_early_end(report: Report, result: Result, reason: str) -> Report:
     """Returns the report of a drill that ended early, with the given result and reason."""
     return replace(report, result=result, failures=(one_line(reason), *_list_failed_checks(report)))
 
 
-def with_undoing(report: Report, *, done: bool) -> Report:
+def with_revert_result(report: Report, *, done: bool) -> Report:
     """Records whether all injected faults were reverted. If not, the drill fails."""
     evidence = (
         "the control group has no record of an injected fault"
@@ -138,10 +138,10 @@ def with_undoing(report: Report, *, done: bool) -> Report:
 
 def one_line(text: str) -> str:
     """Returns the text as one line of bounded length, without terminal control characters."""
-    return visible(text[:TEXT_CHARACTERS_MAX].replace("\n", " "))[:TEXT_CHARACTERS_MAX]
+    return escape_invisible(text[:TEXT_CHARACTERS_MAX].replace("\n", " "))[:TEXT_CHARACTERS_MAX]
 
 
-def shown(seconds: float | None) -> str:
+def format_recovery_time(seconds: float | None) -> str:
     """Formats an RTO or RPO for display."""
     return "not measured" if seconds is None else format_duration(seconds) if seconds else "0 s"
 

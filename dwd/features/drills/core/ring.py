@@ -13,7 +13,7 @@ _NUMBER_BYTES = 8
 _CANARY_BYTES = 1_024
 
 
-def content(number: int, size: int = _CANARY_BYTES) -> bytes:
+def canary_body(number: int, size: int = _CANARY_BYTES) -> bytes:
     """Returns a canary's body: its number, followed by pseudorandom bytes derived from it."""
     head = number.to_bytes(_NUMBER_BYTES)
     return head + hashlib.shake_128(head).digest(size - _NUMBER_BYTES)
@@ -22,6 +22,6 @@ def content(number: int, size: int = _CANARY_BYTES) -> bytes:
 def read_ring(slots: Sequence[bytes | None]) -> tuple[int, list[int]]:
     """Returns the newest intact canary's number, or -1, and the slots that differ from the state after that write."""
     claimed = ((int.from_bytes(body[:_NUMBER_BYTES]), body) for body in slots if body)
-    newest = max((number for number, body in claimed if body == content(number)), default=-1)
-    due = {number % SLOTS: content(number) for number in range(max(0, newest - SLOTS + 1), newest + 1)}
+    newest = max((number for number, body in claimed if body == canary_body(number)), default=-1)
+    due = {number % SLOTS: canary_body(number) for number in range(max(0, newest - SLOTS + 1), newest + 1)}
     return newest, [slot for slot, body in enumerate(slots) if body != due.get(slot)]

@@ -6,13 +6,13 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.signed_reports import FORMS, with_signature
-from dwd.base.reports.bodies import body_of
+from dwd.base.reports.bodies import render_report_body
 from dwd.base.reports.sheet import Bar, Section, Sheet
 from dwd.base.units import format_time
-from dwd.features.drills.core.report import Figure, Report, shown
+from dwd.features.drills.core.report import Figure, Report, format_recovery_time
 
 
-def sheet_of(report: Report, signer: str) -> Sheet:
+def lay_out_drill_report(report: Report, signer: str) -> Sheet:
     began = report.began_unix_ms
     sections = [
         Section("Failures", (100,), (), [(text,) for text in report.failures]),
@@ -23,7 +23,12 @@ def sheet_of(report: Report, signer: str) -> Sheet:
             [_format_figure(*named_figure) for named_figure in report.figures()],
         ),
         Section("Approved scope", (100,), (), [(text,) for text in report.scope]),
-        Section("Timeline", (14, 86), (), [(shown((e.unix_ms - began) / 1000), e.text) for e in report.timeline]),
+        Section(
+            "Timeline",
+            (14, 86),
+            (),
+            [(format_recovery_time((e.unix_ms - began) / 1000), e.text) for e in report.timeline],
+        ),
         Section(
             "Checks", (10, 42, 48), (), [("passed" if c.holds else "failed", c.claim, c.evidence) for c in report.proof]
         ),
@@ -32,7 +37,13 @@ def sheet_of(report: Report, signer: str) -> Sheet:
             (10, 24, 12, 15, 15),
             ("drill", "started", "result", "RPO", "RTO"),
             [
-                (p.job, format_time(p.began_unix_ms), p.result, shown(p.rpo_seconds), shown(p.rto_seconds))
+                (
+                    p.job,
+                    format_time(p.began_unix_ms),
+                    p.result,
+                    format_recovery_time(p.rpo_seconds),
+                    format_recovery_time(p.rto_seconds),
+                )
                 for p in report.trend
             ],
             _build_bars(report),
@@ -53,7 +64,7 @@ def sheet_of(report: Report, signer: str) -> Sheet:
 
 def _format_summary(report: Report) -> str:
     """Describes where and when the drill ran, and who requested it."""
-    took = shown((report.ended_unix_ms - report.began_unix_ms) / 1000)
+    took = format_recovery_time((report.ended_unix_ms - report.began_unix_ms) / 1000)
     where = "the live cluster" if report.live else f"a scratch cluster on node {report.runner} of cluster"
     return (
         f"Drill {report.job} ran in {where} {report.cluster}. It was requested by {report.asked_by}, started "
@@ -69,12 +80,20 @@ def _build_bars(report: Report) -> list[Bar]:
 
 def _format_figure(name: str, figure: Figure) -> tuple[str, ...]:
     verdict = "" if figure.seconds is None else "met" if figure.met else "missed"
-    return name, shown(figure.seconds), shown(figure.objective_seconds), verdict, figure.basis
+    return (
+        name,
+        format_recovery_time(figure.seconds),
+        format_recovery_time(figure.objective_seconds),
+        verdict,
+        figure.basis,
+    )
 
 
-def signed(report: Report, form: str, key: Ed25519PrivateKey) -> bytes:
+def render_signed_report(report: Report, form: str, key: Ed25519PrivateKey) -> bytes:
     """Renders and signs the report. It is slow, so call it off the event loop. Raises InvalidArgument."""
     if form not in FORMS:
         raise InvalidArgument("drill.format", f"unknown format {form[:16]!r}", hint="specify json, html or pdf")
     signer = key.public_key().public_bytes_raw().hex()
-    return with_signature(body_of(report, sheet_of(report, signer), form, signer), form, key.sign)
+    return with_signature(
+        render_report_body(report, lay_out_drill_report(report, signer), form, signer), form, key.sign
+    )

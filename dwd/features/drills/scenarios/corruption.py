@@ -10,7 +10,7 @@ from pathlib import Path
 from dwd.base.units import KIB
 from dwd.features.drills.core.spec import DrillSpec
 from dwd.features.drills.drill_run import UNTOUCHED, DrillPlan, DrillRun
-from dwd.features.drills.scenarios.probes import BUCKET, Probes, check_recount
+from dwd.features.drills.scenarios.probes import BUCKET, Probes, check_redundancy
 from dwd.features.drills.scratch.cluster import ScratchCluster
 from dwd.features.drills.scratch.directory import DAEMON_BYTES
 
@@ -35,7 +35,7 @@ class Corruption:
         probes, bucket = Probes(drill, 256 * KIB), scratch.bucket(BUCKET)
         victims = (await probes.write(bucket, OBJECTS))[:DAMAGED]
         await drill.note(f"a scratch node stores {OBJECTS} objects as rs-2-1 on 3 devices")
-        drill.declare()
+        drill.start_rto_clock()
         flipped = await asyncio.to_thread(_flip, scratch.root, [probes.body(number)[_SAMPLE] for number in victims])
         await drill.note(f"{flipped} bytes were corrupted in its volume files", then="a scrub")
         await scratch.dwctl("scrub", "start", "--full-speed", "--yes")
@@ -47,13 +47,13 @@ class Corruption:
             ledger = await scratch.dwctl("heal", "list", "--state", "done")
             return {repair["key"] for repair in ledger["repairs"] if repair["decoded"]}
 
-        keys = await drill.until("repairs", list_repaired, lambda keys: len(keys) >= detected)
+        keys = await drill.poll_until("repairs", list_repaired, lambda keys: len(keys) >= detected)
         evidence = f"repaired objects: {', '.join(sorted(keys))}"
         drill.check("the repair history lists exactly the damaged objects", keys == set(map(str, victims)), evidence)
         await drill.note(f"the repair history lists {len(keys)} repairs", then="a verification")
-        check_recount(drill, await scratch.dwctl("cluster", "verify", "--pages"))
-        probes.take_rpo(await probes.prove(bucket, "every object is served"), newest=OBJECTS - 1)
-        drill.recovered("from the corruption until every page was verified again; the scrub was started immediately")
+        check_redundancy(drill, await scratch.dwctl("cluster", "verify", "--pages"))
+        probes.record_rpo(await probes.prove(bucket, "every object is served"), newest=OBJECTS - 1)
+        drill.record_rto("from the corruption until every page was verified again; the scrub was started immediately")
         await drill.note("every page was verified and every object was read")
 
 

@@ -8,11 +8,11 @@ from functools import partial
 from dwd.base.errors import SafetyRefused
 from dwd.base.units import KIB
 from dwd.features.backup.context import DrContext
-from dwd.features.drills.core.report import shown
+from dwd.features.drills.core.report import format_recovery_time
 from dwd.features.drills.core.spec import DrillSpec
 from dwd.features.drills.drill_run import UNTOUCHED, DrillPlan, DrillRun
 from dwd.features.drills.injections import Injection, injections, run_child
-from dwd.features.drills.scenarios.probes import BUCKET, Probes, check_recount, is_whole
+from dwd.features.drills.scenarios.probes import BUCKET, Probes, check_redundancy, is_fully_redundant
 from dwd.features.drills.scratch.cluster import ScratchCluster
 from dwd.features.drills.scratch.directory import DAEMON_BYTES
 from dwd.meta.core.control.lookup import node_named
@@ -36,20 +36,25 @@ class KilledNode:
         probes, bucket = Probes(drill, 192 * KIB), scratch.bucket(BUCKET)
         await probes.write(bucket, OBJECTS)
         await drill.note(f"a scratch cluster of 3 nodes stores {OBJECTS} objects with 2 replicas each")
-        drill.declare()
+        drill.start_rto_clock()
         await scratch.dev("kill", "n3")
         await drill.note("scratch node n3 was killed with SIGKILL")
         await probes.prove(bucket, "every object is served without the node")
         await drill.note("the objects were read from the remaining nodes")
-        await drill.until("the rebuild", partial(scratch.dwctl, "node", "remove", "n3", "--force", "--yes"))
+        await drill.poll_until("the rebuild", partial(scratch.dwctl, "node", "remove", "n3", "--force", "--yes"))
         await drill.note("n3 was removed with `node remove --force`, and its data was rebuilt")
-        check_recount(drill, await drill.until("a verification", partial(scratch.dwctl, "cluster", "verify"), is_whole))
-        await drill.note(f"redundancy was verified on the devices; it was reduced for at most {shown(drill.elapsed())}")
+        check_redundancy(
+            drill,
+            await drill.poll_until("a verification", partial(scratch.dwctl, "cluster", "verify"), is_fully_redundant),
+        )
+        await drill.note(
+            f"redundancy was verified on the devices; it was reduced for at most {format_recovery_time(drill.elapsed())}"
+        )
         await probes.write(bucket)
-        probes.take_rpo(
+        probes.record_rpo(
             await probes.prove(bucket, "old and new objects are served after the rebuild"), newest=OBJECTS - 1
         )
-        drill.recovered("from the node failure until redundancy was verified, and reads and a write succeeded")
+        drill.record_rto("from the node failure until redundancy was verified, and reads and a write succeeded")
 
 
 class DrainedNode:
@@ -81,12 +86,12 @@ class DrainedNode:
         injection = Injection(job=job.id, what=f"node {node.name} is out of service", node=node.node)
         await injections(dr).put(drill.report.job, injection, fence=job.fence)
         await drill.note(f"a drain of node {node.name} in this cluster was requested")
-        drill.declare()
+        drill.start_rto_clock()
         await run_child(dr, job, "node.drain", {"node": node.name})
         await drill.note(f"{node.name} is no longer a voter and stores no data")
         counts = json.loads((await run_child(dr, job, "cluster.verify", {})).result)
-        check_recount(drill, counts)
-        drill.recovered("from the start of the drain until redundancy was verified without the node")
+        check_redundancy(drill, counts)
+        drill.record_rto("from the start of the drain until redundancy was verified without the node")
         if not counts["blocks_unreadable"]:
-            drill.lost(0, "the verification found no unreadable blocks")
+            drill.record_rpo(0, "the verification found no unreadable blocks")
         await drill.note("redundancy was verified on the devices")

@@ -7,7 +7,7 @@ from contextlib import aclosing
 from functools import partial
 
 from dwd.base.errors import NotFound
-from dwd.features.drills.core.ring import content
+from dwd.features.drills.core.ring import canary_body
 from dwd.features.drills.drill_run import DrillRun
 from dwd.features.drills.scratch.cluster import ScratchCluster
 from dwd.objects.bodies import GivenBody
@@ -26,21 +26,21 @@ class Probes:
         self.acknowledged: list[int] = []
 
     def body(self, number: int) -> bytes:
-        return content(number, self._size)
+        return canary_body(number, self._size)
 
     async def write(self, bucket: RemoteBucket, count: int = 1) -> range:
         """Writes more objects, retrying each until it succeeds, and returns their numbers."""
         numbers = range(len(self.acknowledged), len(self.acknowledged) + count)
         for number in numbers:
-            await self._drill.until("writes", partial(bucket.put, str(number), GivenBody(self.body(number))))
+            await self._drill.poll_until("writes", partial(bucket.put, str(number), GivenBody(self.body(number))))
             self.acknowledged.append(self._drill.dr.clock.unix_ms())
         return numbers
 
-    async def missing(self, bucket: RemoteBucket) -> list[int]:
+    async def find_missing(self, bucket: RemoteBucket) -> list[int]:
         """Returns the numbers of the absent objects. Raises ValueError, which fails the drill, for incorrect data."""
         absent = []
         for number in range(len(self.acknowledged)):
-            body = await self._drill.until("reads", partial(fetch, bucket, str(number)), lambda _: True)
+            body = await self._drill.poll_until("reads", partial(fetch, bucket, str(number)), lambda _: True)
             if body is None:
                 absent.append(number)
             elif body != self.body(number):
@@ -49,14 +49,14 @@ class Probes:
 
     async def prove(self, bucket: RemoteBucket, claim: str) -> list[int]:
         """Checks that every object is there, and returns those that are not."""
-        lost, count = await self.missing(bucket), len(self.acknowledged)
+        lost, count = await self.find_missing(bucket), len(self.acknowledged)
         self._drill.check(claim, not lost, f"{count - len(lost)} of {count} objects read back, byte for byte")
         return lost
 
-    def take_rpo(self, lost: Collection[int], *, newest: int) -> None:
+    def record_rpo(self, lost: Collection[int], *, newest: int) -> None:
         """Records the RPO. `newest` is the last object before the disaster."""
         since = [self._began, *self.acknowledged][min(lost, default=newest + 1)]
-        self._drill.lost(self.acknowledged[newest] - since, RPO_BASIS)
+        self._drill.record_rpo(self.acknowledged[newest] - since, RPO_BASIS)
 
 
 async def new_bucket(drill: DrillRun, scratch: ScratchCluster) -> str:
@@ -76,11 +76,11 @@ async def fetch(bucket: RemoteBucket, key: str) -> bytes | None:
         return b"".join([bytes(chunk) async for chunk in chunks])
 
 
-def check_recount(drill: DrillRun, counts: Mapping[str, int]) -> None:
+def check_redundancy(drill: DrillRun, counts: Mapping[str, int]) -> None:
     """Records the result of the job `cluster.verify` as one of the drill's checks."""
     evidence = "{fragments_found} of {fragments_expected} fragments of {blocks_done} blocks found, {fragments_bad} bad"
-    drill.check("every block is stored with full redundancy", is_whole(counts), evidence.format_map(counts))
+    drill.check("every block is stored with full redundancy", is_fully_redundant(counts), evidence.format_map(counts))
 
 
-def is_whole(counts: Mapping[str, int]) -> bool:
+def is_fully_redundant(counts: Mapping[str, int]) -> bool:
     return not (counts["blocks_degraded"] or counts["blocks_unreadable"] or counts["blocks_unknown"])

@@ -11,7 +11,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.drills.core.spec import DrillSpec
 from dwd.features.drills.drill_run import UNTOUCHED, DrillPlan, DrillRun
 from dwd.features.drills.scenarios.probes import Probes, new_bucket
-from dwd.features.drills.scenarios.sources import restore_into, survey
+from dwd.features.drills.scenarios.sources import plan_restore_source, restore_into
 from dwd.features.drills.scratch.cluster import ScratchCluster
 from dwd.features.drills.scratch.directory import DAEMON_BYTES
 from dwd.runtime.concurrency import for_each_concurrent
@@ -28,7 +28,7 @@ class QuorumLoss:
     async def outline(self, spec: DrillSpec) -> DrillPlan:
         holds, repo, size = "it contains only test objects; pass --repo to use a copy of this cluster", "", 0
         if spec.repo or spec.policy:
-            repo, size = await survey(self._dr, spec)
+            repo, size = await plan_restore_source(self._dr, spec)
             holds = f"it is a copy, restored from the newest backup in repository {repo}"
         does = "in a scratch cluster of 3 nodes, 2 nodes are killed and the remaining node is recovered"
         return DrillPlan(scope=(does, holds, UNTOUCHED), scratch_bytes=3 * (DAEMON_BYTES + size), repo=repo)
@@ -43,23 +43,23 @@ class QuorumLoss:
         probes, bucket = Probes(drill, KIB), scratch.bucket(name)
         await probes.write(bucket, SETTLED)
         before = await _count_objects(drill, scratch)
-        groups = (await drill.until("replication", partial(scratch.dwctl, "raft", "status"), _is_fully_applied))[
+        groups = (await drill.poll_until("replication", partial(scratch.dwctl, "raft", "status"), _is_fully_applied))[
             "groups"
         ]
         await drill.note(f"{before} objects are replicated to all 3 nodes of a scratch cluster")
         await scratch.dev("kill", "n1")
         late = await probes.write(scratch.bucket(name, node=2), LATE)
         await drill.note(f"scratch node n1 was killed, and {LATE} more objects were written to the other nodes")
-        drill.declare()
+        drill.start_rto_clock()
         await for_each_concurrent(("n2", "n3"), partial(scratch.dev, "kill"), at_once=2)
         await drill.note("n2 and n3 were killed permanently")
         async with asyncio.TaskGroup() as tasks:
             starting = tasks.create_task(scratch.dev("start", "n1"))  # it may wait for a quorum
-            plan = await drill.until("the recovery", partial(_recover, scratch))
+            plan = await drill.poll_until("the recovery", partial(_recover, scratch))
             starting.cancel()
         await drill.note(f"n1 was started, and recovery plan {plan['hash']} was applied")
         await probes.write(bucket)
-        lost, after = await probes.missing(bucket), await _count_objects(drill, scratch)
+        lost, after = await probes.find_missing(bucket), await _count_objects(drill, scratch)
         shard = next(group for group in plan["groups"] if group["group"])
         settled = next(group["commit_index"] for group in groups if group["group"])
         drill.check(
@@ -74,8 +74,8 @@ class QuorumLoss:
         drill.check(
             "the surviving node has all other objects", after == expected, f"{after} of {expected} objects found"
         )
-        drill.recovered("from the loss of quorum until the surviving node accepted a small write and served reads")
-        probes.take_rpo(lost, newest=late[-1])
+        drill.record_rto("from the loss of quorum until the surviving node accepted a small write and served reads")
+        probes.record_rpo(lost, newest=late[-1])
         await drill.note("the surviving node accepted a write, and the test objects were read")
 
 
@@ -87,7 +87,7 @@ async def _recover(scratch: ScratchCluster) -> Any:
 
 async def _count_objects(drill: DrillRun, scratch: ScratchCluster) -> int:
     status = partial(scratch.dwctl, "cluster", "status")
-    return int((await drill.until("a count", status, lambda reply: reply["usage"]["objects"]))["usage"]["objects"])
+    return int((await drill.poll_until("a count", status, lambda reply: reply["usage"]["objects"]))["usage"]["objects"])
 
 
 def _is_fully_applied(status: Any) -> bool:

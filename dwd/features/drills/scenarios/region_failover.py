@@ -57,13 +57,13 @@ class CutRegion:
         east, west = (scratch.bucket(BUCKET, region=name) for name in _REGIONS)
         probes, in_west = Probes(drill, 32 * KIB), partial(scratch.dwctl, region="west")
         await probes.write(east, SENT)
-        await drill.until("replication", partial(probes.missing, west), lambda lost: not lost)
+        await drill.poll_until("replication", partial(probes.find_missing, west), lambda lost: not lost)
         await drill.note(f"{SENT} objects were written in the scratch region east and replicated to west")
         await scratch.dev("link", "cut", "east", "west", "--reset")
         unsent = await probes.write(east, UNSENT)
         await drill.note(f"the link between east and west was cut, and {UNSENT} more objects were written in east")
-        await drill.until("east's report through the witness", partial(in_west, "region", "health"), _knows_lag)
-        balancer = Balancer(_REGIONS, scratch.passes)
+        await drill.poll_until("east's report through the witness", partial(in_west, "region", "health"), _knows_lag)
+        balancer = Balancer(_REGIONS, scratch.check_health)
 
         async def write() -> str:
             region = balancer.choose()
@@ -71,13 +71,13 @@ class CutRegion:
             return region
 
         client = Client(drill.dr.clock, write)
-        async with meanwhile(balancer.run(), client.run()):
-            await drill.until("a client write in east", partial(client.is_served_by, "east"))
+        async with run_in_background(balancer.run(), client.run()):
+            await drill.poll_until("a client write in east", partial(client.is_served_by, "east"))
             lost = await self._lose_east(drill, scratch, probes, unsent)
-            await drill.until("a client write in west", partial(client.is_served_by, "west"))
+            await drill.poll_until("a client write in west", partial(client.is_served_by, "west"))
             await drill.note("the load balancer routed the client to west")
             await self._fail_back(drill, scratch, probes, len(lost))
-            await drill.until("a client write in east", partial(client.is_served_by, "east"))
+            await drill.poll_until("a client write in east", partial(client.is_served_by, "east"))
             _record_client_rto(
                 drill, client, "a client behind a load balancer that checks /health/region, until it was back in east"
             )
@@ -86,23 +86,23 @@ class CutRegion:
     async def _lose_east(self, drill: DrillRun, scratch: ScratchCluster, probes: Probes, unsent: range) -> list[int]:
         """Fails east over and returns the objects that west lacks. East is frozen, so its clients lose it too."""
         west, in_west = scratch.bucket(BUCKET, region="west"), partial(scratch.dwctl, region="west")
-        drill.declare()
+        drill.start_rto_clock()
         await scratch.dev("link", "cut", "east", "--reset")
         await scratch.dev("pause", "east")
         await drill.note("all links of east were cut, and it stopped responding to clients")
-        await drill.until("the failover", partial(in_west, *_FENCE, "--yes"))
+        await drill.poll_until("the failover", partial(in_west, *_FENCE, "--yes"))
         await probes.write(west)
-        lost = await probes.missing(west)
+        lost = await probes.find_missing(west)
         evidence = f"{SENT + UNSENT + 1 - len(lost)} objects read back in west, {len(lost)} missing"
         drill.check(
             "west accepts writes and is missing only the objects written in east after the link was cut",
             lost == list(unsent),
             evidence,
         )
-        drill.recovered(
+        drill.record_rto(
             "from the outage until the other region served writes and reads, with no time allowed for a decision"
         )
-        probes.take_rpo(lost, newest=unsent[-1])
+        probes.record_rpo(lost, newest=unsent[-1])
         await drill.note("east was fenced, and west accepted a write")
         return lost
 
@@ -115,7 +115,7 @@ class CutRegion:
         estimate = (await in_west("failover", "history"))["failovers"][0]["changes_at_risk"]
         evidence = f"at least {estimate} changes were reported at risk; {lost} objects were missing"
         drill.check("the estimate warned of the loss", estimate > 0, evidence)
-        await drill.until("the failback", partial(in_west, "failover", "back", "east", "--yes"))
+        await drill.poll_until("the failback", partial(in_west, "failover", "back", "east", "--yes"))
         await probes.prove(west, "the missing objects reach west once east returns")
         await probes.write(east)
         await probes.prove(east, "after the failback, east accepts writes and has every object")
@@ -128,7 +128,7 @@ class PlannedMove:
         self._dr, self._failover = dr, failover
 
     async def outline(self, spec: DrillSpec) -> DrillPlan:
-        matrix = await self._failover.matrix()
+        matrix = await self._failover.read_health_matrix()
         own = matrix.federation.own.name
         if spec.region == own:
             raise SafetyRefused(
@@ -139,7 +139,7 @@ class PlannedMove:
             if health is not Health.HEALTHY or region.successor:
                 message = f"region {region.name}: {'; '.join(evidence) or 'already failed over'}"
                 raise SafetyRefused("drill.tolerance", message, hint="see `dwctl region health`")
-        if not (await Canaries(self._dr).notes()).every_seconds:
+        if not (await Canaries(self._dr).latest_page()).every_seconds:
             raise SafetyRefused("drill.no_canaries", "canaries are disabled", hint="run `dwctl drill canary on` first")
         plan, _ = await self._dr.jobs.plan("region.failover", {"region": spec.region, "to": own}, force=False)
         does = f"the REAL clients of {spec.region} are moved to {own} by a planned failover, then moved back"
@@ -147,16 +147,16 @@ class PlannedMove:
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
         del scratch
-        own, canaries = (await self._failover.matrix()).federation.own.name, Canaries(self._dr)
+        own, canaries = (await self._failover.read_health_matrix()).federation.own.name, Canaries(self._dr)
 
         async def write() -> str:
             await canaries.put(f"{self._dr.cluster}/client", b"")
             return own
 
         client = Client(self._dr.clock, write)
-        async with meanwhile(client.run()):
+        async with run_in_background(client.run()):
             await self._move(drill, own)
-            await drill.until(f"a client write in {own}", partial(client.is_served_by, own))
+            await drill.poll_until(f"a client write in {own}", partial(client.is_served_by, own))
             _record_client_rto(
                 drill, client, f"a client that stays in {own}; the clients of {drill.spec.region} were not measured"
             )
@@ -166,22 +166,24 @@ class PlannedMove:
         injection = Injection(job=job.id, what=f"the clients of {region} are failed over", region=region)
         await injections(dr).put(drill.report.job, injection, fence=job.fence)
         await drill.note(f"a planned failover of the real region {region} to {own} was requested")
-        drill.declare()
+        drill.start_rto_clock()
         moved = await run_child(dr, job, "region.failover", {"region": region, "to": own, "reason": "drill"})
         await drill.note(moved.result)
-        await canaries.write(notes := await canaries.notes())
+        await canaries.write(notes := await canaries.latest_page())
         drill.check("the other region accepts writes", True, f"{own} acknowledged canary {notes.count}")
-        drill.recovered("from the request until the switch took effect and a canary was acknowledged")
-        drill.lost(0, "the failover switches only when the source reports no unsent changes; objects were not compared")
+        drill.record_rto("from the request until the switch took effect and a canary was acknowledged")
+        drill.record_rpo(
+            0, "the failover switches only when the source reports no unsent changes; objects were not compared"
+        )
         back = await run_child(dr, job, "region.failback", {"region": region, "reason": "drill"})
-        home = not (await self._failover.charter()).named(region).successor
+        home = not (await self._failover.read_config()).region_by_name(region).successor
         drill.check("the region is serving its clients again", home, back.result)
         await drill.note(f"{region} was failed back")
 
 
 def _record_client_rto(drill: DrillRun, client: Client, who: str) -> None:
     counts = f"{client.failures} of {client.writes} writes failed"
-    drill.stalled(client.gap_seconds, f"the longest time without an acknowledged write for {who}; {counts}")
+    drill.record_client_rto(client.gap_seconds, f"the longest time without an acknowledged write for {who}; {counts}")
 
 
 def _knows_lag(health: Any) -> bool:
@@ -259,7 +261,7 @@ class Balancer:
 
 
 @asynccontextmanager
-async def meanwhile(*works: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
+async def run_in_background(*works: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
     """Runs the coroutines in the background, and cancels them when the block ends. Raises the first error."""
     try:
         async with asyncio.TaskGroup() as tasks:

@@ -14,9 +14,9 @@ from dwd.features.drills import canaries
 from dwd.features.drills.core.ring import SLOTS, read_ring
 from dwd.features.drills.core.spec import DrillSpec
 from dwd.features.drills.drill_run import UNTOUCHED, DrillPlan, DrillRun
-from dwd.features.drills.escrow import borrow
+from dwd.features.drills.escrow import receive_identity
 from dwd.features.drills.scenarios.probes import Probes, fetch, new_bucket
-from dwd.features.drills.scenarios.sources import POINT_IN_TIME, restore_into, survey
+from dwd.features.drills.scenarios.sources import POINT_IN_TIME, plan_restore_source, restore_into
 from dwd.features.drills.scratch.cluster import ScratchCluster
 from dwd.features.drills.scratch.directory import DAEMON_BYTES
 from dwd.objects.s3client.ports import RemoteBucket
@@ -31,13 +31,13 @@ class Restore:
         self._dr = dr
 
     async def outline(self, spec: DrillSpec) -> DrillPlan:
-        repo, size = await survey(self._dr, spec)
+        repo, size = await plan_restore_source(self._dr, spec)
         what, key = "the newest backup", "the key stored in this cluster"
         if spec.scenario == KEY_LOSS:
             key = "only an escrow identity"
         elif spec.scenario == POINT_IN_TIME:
             what = f"the state as of {spec.at}" if parse_at(spec.at) else "the newest archived state"
-            if not (await canaries.Canaries(self._dr).notes()).count:
+            if not (await canaries.Canaries(self._dr).latest_page()).count:
                 hint = "run `dwctl drill canary on`, then wait until some canaries are archived"
                 raise Conflict("drill.no_canaries", "no canaries exist to verify a point-in-time restore", hint=hint)
         does = f"{what} in repository {repo} is restored into a scratch node, using {key}"
@@ -45,23 +45,23 @@ class Restore:
         return DrillPlan(scope=scope, scratch_bytes=DAEMON_BYTES + size, repo=repo)
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
-        drill.declare()
+        drill.start_rto_clock()
         target = parse_at(drill.spec.at)
         disaster_ms = stamp_ms(target) if target else self._dr.clock.unix_ms()
         identity = await self._receive_escrow_identity(drill) if drill.spec.scenario == KEY_LOSS else None
         source = await restore_into(drill, scratch, identity=identity)
         own_scope = source.manifest.scope if source.manifest.cluster == self._dr.cluster else None
         restored = scratch.bucket(canaries.BUCKET)
-        await judge_canaries(drill, restored, own_scope, restored_ms=stamp_ms(source.stamp), disaster_ms=disaster_ms)
+        await verify_canaries(drill, restored, own_scope, restored_ms=stamp_ms(source.stamp), disaster_ms=disaster_ms)
         name = await new_bucket(drill, scratch)
         probes, bucket = Probes(drill, 32 * KIB), scratch.bucket(name)
         await probes.write(bucket)
         await probes.prove(bucket, "the restored cluster accepts writes")
-        drill.recovered("from the start until a new node was restored and verified, and accepted a write")
+        drill.record_rto("from the start until a new node was restored and verified, and accepted a write")
         await drill.note("the restored cluster served S3 reads and a write")
 
     async def _receive_escrow_identity(self, drill: DrillRun) -> Identity:
-        identity = parse_identity((await borrow(drill)).decode(errors="replace"))
+        identity = parse_identity((await receive_identity(drill)).decode(errors="replace"))
         recipients = (await open_named(self._dr, drill.spec.repo)).config.recipients
         if not any(entry.escrow and entry.recipient == identity.recipient for entry in recipients):
             raise PermissionDenied(
@@ -71,7 +71,7 @@ class Restore:
         return identity
 
 
-async def judge_canaries(
+async def verify_canaries(
     drill: DrillRun, restored: RemoteBucket, scope: Scope | None, *, restored_ms: int, disaster_ms: int
 ) -> None:
     """Compares restored canaries with the recorded acknowledgments, and records the RPO.
@@ -79,7 +79,7 @@ async def judge_canaries(
     `scope` is None for another cluster's backup.
     """
     record = canaries.Canaries(drill.dr)
-    drill.lost(
+    drill.record_rpo(
         disaster_ms - restored_ms,
         "the age of the restored state according to its own timestamp, without an independent record",
     )
@@ -94,7 +94,7 @@ async def judge_canaries(
     newest, wrong = read_ring([await fetch(restored, record.key(slot)) for slot in range(SLOTS)])
     evidence = f"canary {due[0]} was acknowledged last, {newest} is the newest restored, {len(wrong)} keys are wrong"
     drill.check(claim, not wrong and newest - due[0] in {0, 1}, evidence)  # the next may have been under way
-    last, recovered_ms = await record.newest_before(disaster_ms), await record.acknowledged(newest)
+    last, recovered_ms = await record.newest_before(disaster_ms), await record.acknowledged_at(newest)
     if last and recovered_ms and disaster_ms - last[1] <= canaries.LATE_MS:  # rare or stopped canaries hide a loss
         basis = f"from canary {newest}, the newest restored, to {last[0]}, the last acknowledged before the disaster"
-        drill.lost(last[1] - recovered_ms, basis)
+        drill.record_rpo(last[1] - recovered_ms, basis)

@@ -37,7 +37,7 @@ class Source:
     stamp: Stamp
 
 
-async def survey(dr: DrContext, spec: DrillSpec) -> tuple[str, int]:
+async def plan_restore_source(dr: DrContext, spec: DrillSpec) -> tuple[str, int]:
     """Returns the repository's name and the size of one restored copy in bytes. Raises NotFound or InvalidArgument.
 
     A damaged or unreachable repository does not raise here. The drill should run, fail and report it.
@@ -57,7 +57,7 @@ async def survey(dr: DrContext, spec: DrillSpec) -> tuple[str, int]:
                 "drill.not_continuous", f"no matching policy archives continuously to {repo.name}", hint=hint
             )
     try:
-        manifest = (await source_of(dr, repo.name, spec)).manifest
+        manifest = (await choose_restore_source(dr, repo.name, spec)).manifest
     except DwError as error:
         if error.code in _BAD_REQUEST_CODES:
             raise
@@ -65,7 +65,7 @@ async def survey(dr: DrContext, spec: DrillSpec) -> tuple[str, int]:
     return repo.name, manifest.object_bytes + manifest.versions * VERSION_BYTES
 
 
-async def source_of(dr: DrContext, repo: str, spec: DrillSpec) -> Source:
+async def choose_restore_source(dr: DrContext, repo: str, spec: DrillSpec) -> Source:
     """Selects the state to restore, preferring a backup of the whole cluster.
 
     Raises DwError, also if the control group lists a newer backup than the repository has.
@@ -101,7 +101,7 @@ async def restore_into(
     Without `identity`, it uses the repository key stored in this cluster.
     """
     dr, name = drill.dr, drill.spec.repo
-    source, repo = await source_of(dr, name, drill.spec), await require_repo(dr, name)
+    source, repo = await choose_restore_source(dr, name, drill.spec), await require_repo(dr, name)
     manifest, replays = source.manifest, source.stamp > source.manifest.cut
     scope = f"{manifest.scope.bucket}/{manifest.scope.prefix}" if manifest.scope.bucket else "all buckets"
     chosen = f"backup {manifest.id} of {scope}{' with the changes archived after it' if replays else ''}"
@@ -110,7 +110,9 @@ async def restore_into(
         (f"--at={time_of(source.stamp)}", f"--policy={manifest.policy}") if replays else (f"--backup={manifest.id}",)
     )
     location, variables = await _resolve_repository_access(dr, repo.value.location, scratch.root.parent)
-    with os.fdopen(portable.memory_file("identity"), "wb", buffering=0) as memory:  # the identity touches no disk
+    with os.fdopen(
+        portable.create_memory_file("identity"), "wb", buffering=0
+    ) as memory:  # the identity touches no disk
         memory.write((identity or Identity(secret=repos(dr).secret(repo))).text().encode())
         key = f"--identity=/proc/{os.getpid()}/fd/{memory.fileno()}"
         await scratch.up(f"--nodes={nodes}", f"--from-backup={location}", key, "--drill", *which, variables=variables)

@@ -35,7 +35,7 @@ class ScratchCluster:
         """Runs a dwctl command against the scratch cluster, and returns its JSON output."""
         return await self._scratch_dir.dwctl(*words, "--context", str(self.root / region / "cluster.json"))
 
-    async def passes(self, region: str, probe: str) -> bool:
+    async def check_health(self, region: str, probe: str) -> bool:
         """Returns whether the first node of a region answers a path such as /health/ready with 200."""
         address = next(node["admin"] for node in self.document["nodes"] if node["region"] == region)
         request = SignedRequest(method="GET", url=f"http://{address}{probe}", headers={})

@@ -23,7 +23,7 @@ from dwd.base.errors import DwError, SafetyRefused
 from dwd.base.units import MIB, format_bytes
 from dwd.features.drills.scratch import reaper
 from dwd.runtime import portable
-from dwd.runtime.processes import ended
+from dwd.runtime.processes import wait_for_exit
 
 CLEAR_SECONDS = 30.0
 DAEMON_BYTES = 256 * MIB
@@ -36,12 +36,12 @@ _OWN_VARIABLES = ("DWD_", "DWCTL_CLUSTER", "NOTIFY_SOCKET", "WATCHDOG_", "OTEL_"
 
 
 class ScratchDirectory:
-    """The directory of one drill. Its owner calls `beat` every few seconds."""
+    """The directory of one drill. Its owner calls `send_heartbeat` every few seconds."""
 
     def __init__(self, root: Path, pipe: int) -> None:
         self.root, self._pipe = root, pipe
 
-    def beat(self) -> None:
+    def send_heartbeat(self) -> None:
         """Sends the reaper a heartbeat."""
         with suppress(OSError):
             os.write(self._pipe, b".")
@@ -55,7 +55,7 @@ class ScratchDirectory:
             streams = {"stdin": subprocess.DEVNULL, "stdout": out, "stderr": errors}
             child = _spawn_module(f"{_CLIENT}.main", *words, "--json", cwd=self.root, env=env, **streams)
             try:
-                await ended(child)
+                await wait_for_exit(child)
             finally:
                 child.kill()
             out.seek(0)
@@ -87,11 +87,11 @@ async def scratch_dir(scratch: Path) -> AsyncIterator[ScratchDirectory]:
     finally:
         with suppress(TimeoutError):
             async with asyncio.timeout(CLEAR_SECONDS):
-                if watcher is None or await ended(watcher):
+                if watcher is None or await wait_for_exit(watcher):
                     await asyncio.to_thread(reaper.clear, root)
 
 
-def left_over(scratch: Path) -> list[Path]:
+def find_abandoned_directories(scratch: Path) -> list[Path]:
     """Returns the directories whose owner and reaper are both gone, as after a power loss."""
     abandoned = []
     for root in scratch.glob(f"{_PREFIX}*"):

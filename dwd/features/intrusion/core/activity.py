@@ -96,7 +96,9 @@ class ActivityCounts:
         """Returns whether the counts include failed sign-ins, deletes or suspected ransomware writes."""
         return bool(self._failures) or any(use.deletes or use.scrambled for use in self._uses.values())
 
-    def use(self, who: str, credential: str, address: str, bucket: str, presigned: bool, harmful: bool = False) -> Use:
+    def get_or_add_row(
+        self, who: str, credential: str, address: str, bucket: str, presigned: bool, harmful: bool = False
+    ) -> Use:
         """Returns the row that counts a request. `harmful` marks deletes, ransomware writes and access changes."""
         row = (who, credential, address, bucket, presigned)
         if (existing := self._uses.get(row)) is not None:
@@ -106,15 +108,15 @@ class ActivityCounts:
             self.missed += 1
             return Use()
         if bucket and rows >= with_bucket:
-            return self.use(who, credential, address, "", presigned, harmful)
+            return self.get_or_add_row(who, credential, address, "", presigned, harmful)
         if address and rows >= with_address:
-            return self.use(who, credential, "", "", presigned, harmful)
+            return self.get_or_add_row(who, credential, "", "", presigned, harmful)
         shown = bucket if bucket.isascii() and bucket.isprintable() else ascii(bucket)
         new_use = Use(who=who, credential=credential, address=address, bucket=shown[:64], presigned=presigned)
         self._uses[row] = new_use
         return new_use
 
-    def fail(self, address: str, credential: str, *, exists: bool) -> None:
+    def record_failure(self, address: str, credential: str, *, exists: bool) -> None:
         """Counts a sign-in with a wrong secret, or with a key that does not exist."""
         failures = self._failures.get(address)
         if failures is None:
@@ -144,14 +146,14 @@ class Overwrites:
         self._counted: OrderedDict[int, bool] = OrderedDict()
 
     def read(self, who: str, bucket: str, key: str) -> None:
-        if self.is_followed(key):
+        if self.is_tracked(key):
             self._counted.setdefault(hash((who, bucket, key)), False)
             if len(self._counted) > FOLLOWED_MAX:
                 self._counted.popitem(last=False)
 
-    def written(self, who: str, bucket: str, key: str, sample: bytes) -> int:
+    def record_write(self, who: str, bucket: str, key: str, sample: bytes) -> int:
         """Estimates how many encrypted objects this sampled write represents. A rewritten object counts only once."""
-        if not self.is_followed(key):
+        if not self.is_tracked(key):
             return 0
         mark = hash((who, bucket, key))
         if self._counted.get(mark, True) or not looks_encrypted(sample):
@@ -159,7 +161,7 @@ class Overwrites:
         self._counted[mark] = True
         return ONE_IN
 
-    def is_followed(self, key: str) -> bool:
+    def is_tracked(self, key: str) -> bool:
         digest = self._keyed.copy()
         digest.update(key.encode(errors="replace"))
         return not int.from_bytes(digest.digest()) % ONE_IN

@@ -11,7 +11,7 @@ from dwd.base.work import Work
 from dwd.features.intrusion.core.activity import Report, Use
 from dwd.features.intrusion.core.brute_force import SignInDetectors
 from dwd.features.intrusion.core.cidr import cidrs_of
-from dwd.features.intrusion.core.detections import CHANGES_MAX, Detection, Round, within
+from dwd.features.intrusion.core.detections import CHANGES_MAX, Detection, Round, format_window
 from dwd.features.intrusion.core.detectors import TABLE, Detector
 from dwd.features.intrusion.core.lockouts import OIDC_SUBJECT, Subject
 from dwd.features.intrusion.core.windows import Counts, Members
@@ -37,20 +37,20 @@ class Analyzer:
         self._guessing, self._misuse = SignInDetectors(), Misuse()
         self._of_subjects, self._of_detectors = Rates(OF_A_SUBJECT), Rates(OF_A_DETECTOR)
 
-    def judge(self, round_: Round, reports: Sequence[Report]) -> Work[None]:
+    def analyze(self, round_: Round, reports: Sequence[Report]) -> Work[None]:
         """Analyzes the reports, and adds the results to the round."""
         for step, _ in enumerate(self._analyze_in_steps(round_, reports), 1):
             if not step % STEPS_IN_A_PIECE:
                 yield
 
-    def is_news(self, finding: Detection, now_seconds: float) -> bool:
+    def should_record(self, finding: Detection, now_seconds: float) -> bool:
         """Returns whether to record the detection. The time is monotonic."""
         if finding.lockout is not None:
             return True
         repeated = self._of_subjects.take(f"{finding.detector} {finding.subject}", now_seconds)
         return not repeated and not self._of_detectors.take(finding.detector, now_seconds)
 
-    def failing(self, now_ms: int, most: int) -> list[tuple[str, int]]:
+    def top_failing_addresses(self, now_ms: int, most: int) -> list[tuple[str, int]]:
         """Returns the addresses with the most failed sign-ins in the last hour, and their counts."""
         return heapq.nlargest(most, self._guessing.by_address.totals(now_ms), key=lambda pair: pair[1])
 
@@ -58,11 +58,11 @@ class Analyzer:
         """Handles uses before failures, so that a caller who mistyped and then signed in has a known network."""
         for report in reports:
             for use in report.uses:
-                self._misuse.judge(round_, use)
+                self._misuse.analyze(round_, use)
                 yield
         for report in reports:
             for failures in report.failures:
-                yield from self._guessing.judge(round_, failures)
+                yield from self._guessing.analyze(round_, failures)
 
 
 class Misuse:
@@ -74,7 +74,7 @@ class Misuse:
         self._listed = Members(TABLE[Detector.LISTING_SWEEP].seconds)
         self._regranted = Counts(PRIVILEGE_SECONDS)
 
-    def judge(self, round_: Round, use: Use) -> None:
+    def analyze(self, round_: Round, use: Use) -> None:
         address, network = cidrs_of(use.address)
         caller = Subject(who=use.who, credential=use.credential, place=address)
         # Whoever holds a presigned URL has proved nothing about the account's networks.
@@ -110,7 +110,7 @@ class Misuse:
         credential = round_.directory.credential(use.credential) if use.credential else None
         if credential is None or round_.now_ms - credential.created_ms > PRIVILEGE_SECONDS * 1000:
             return ""
-        if 0 < round_.familiar(use.who).since_ms < credential.created_ms:
+        if 0 < round_.known_networks(use.who).since_ms < credential.created_ms:
             return "this key was added to the account"
         young = round_.now_ms - credential.admin_since_ms <= PRIVILEGE_SECONDS * 1000
         if young and any(admin.admin_since_ms < credential.admin_since_ms for admin in round_.directory.admins()):
@@ -120,8 +120,8 @@ class Misuse:
 
 def _learn_network(round_: Round, caller: Subject, network: str) -> bool:
     """Adds the network to the account's known networks, and returns whether it is new."""
-    before = round_.familiar(caller.who)
-    after = before.seen(network, round_.now_ms)
+    before = round_.known_networks(caller.who)
+    after = before.with_use(network, round_.now_ms)
     new = after.is_new(network, round_.now_ms, learning_seconds=round_.policy.learning_seconds)
     if after is not before and len(round_.learnt) < CHANGES_MAX:
         round_.learnt[caller.who] = after
@@ -138,7 +138,7 @@ def _report_if_at_limit(round_: Round, detector: Detector, use: Use, total: int,
         return False
     address = cidrs_of(use.address)[0]
     subject = Subject(who=use.who, credential=use.credential, place="" if use.who else address)
-    text = f"{_MESSAGES[detector].format(total)} {within(detector)}"
+    text = f"{_MESSAGES[detector].format(total)} {format_window(detector)}"
     text += (f" after {cause}" if cause else "") + (", from a network that is new to the account" if new else "")
     round_.report(detector, subject, text, address=address, bucket=use.bucket, new_network=new)
     return True

@@ -12,7 +12,7 @@ from dwd.base.units import HOUR_SECONDS
 from dwd.base.work import Work
 from dwd.features.intrusion.core.activity import Failures
 from dwd.features.intrusion.core.cidr import cidrs_of
-from dwd.features.intrusion.core.detections import Round, within
+from dwd.features.intrusion.core.detections import Round, format_window
 from dwd.features.intrusion.core.detectors import FAMILIAR_TIMES, TABLE, WIDER, Detector
 from dwd.features.intrusion.core.lockouts import UNFAMILIAR, Subject
 from dwd.features.intrusion.core.windows import Counts, Members
@@ -33,7 +33,7 @@ class SignInDetectors:
         self._wrong = Counts(TABLE[Detector.BRUTE_FORCE].seconds)
         self._different = {detector: Members(TABLE[detector].seconds) for detector in _MESSAGES}
 
-    def judge(self, round_: Round, failures: Failures) -> Work[None]:
+    def analyze(self, round_: Round, failures: Failures) -> Work[None]:
         address = failures.address
         _ = self.by_address.add(address, failures.count, round_.now_ms)
         for claimed, count in failures.keys.items():
@@ -48,7 +48,7 @@ class SignInDetectors:
 
     def _count_wrong_secret(self, round_: Round, caller: Subject, count: int) -> None:
         address, network = cidrs_of(caller.place)
-        familiar = round_.familiar(caller.who).knows(network, round_.now_ms)
+        familiar = round_.known_networks(caller.who).knows(network, round_.now_ms)
         locked = round_.lockouts.find(caller.credential, address, round_.now_ms)
         if round_.watches(Detector.BRUTE_FORCE, caller) and not locked:
             limit = round_.policy.limits[Detector.BRUTE_FORCE]
@@ -71,7 +71,7 @@ class SignInDetectors:
         total = self._wrong.add(subject.name, count, round_.now_ms)
         if total >= limit:
             self._wrong.forget(subject.name)
-            text = f"{total:,} sign-ins failed {within(Detector.BRUTE_FORCE)}"
+            text = f"{total:,} sign-ins failed {format_window(Detector.BRUTE_FORCE)}"
             text = text if limit > 1 else "a sign-in from a blocked address failed"
             round_.report(Detector.BRUTE_FORCE, subject, text, address=caller.place, spared=spared)
 
@@ -97,4 +97,6 @@ class SignInDetectors:
         total = window.add(subject.name, member, round_.now_ms)
         if total >= round_.policy.limits[detector] * times:
             window.forget(subject.name)
-            round_.report(detector, subject, f"{total:,} {_MESSAGES[detector]} {within(detector)}", address=address)
+            round_.report(
+                detector, subject, f"{total:,} {_MESSAGES[detector]} {format_window(detector)}", address=address
+            )

@@ -47,7 +47,7 @@ class Round:
         self.findings: list[Detection] = []
         self.learnt: dict[str, KnownNetworks] = {}
 
-    def familiar(self, who: str) -> KnownNetworks:
+    def known_networks(self, who: str) -> KnownNetworks:
         return self.learnt.get(who) or self.directory.familiar(who)
 
     def watches(self, detector: Detector, caller: Subject) -> bool:
@@ -109,7 +109,7 @@ class Round:
         if own is None or not own.admin_since_ms:
             return False
         kind = own.who.partition("/")[0]
-        held = (lockout.subject for lockout in self.lockouts.in_force(self.now_ms) if lockout.answer is Action.LOCK)
+        held = (lockout.subject for lockout in self.lockouts.list_active(self.now_ms) if lockout.answer is Action.LOCK)
         locked = {target.credential for target in held if target.credential and (subject.place or not target.place)}
         others = Counter(
             admin.who for admin in self.directory.admins() if admin.who.startswith(kind) and admin.who != own.who
@@ -117,6 +117,6 @@ class Round:
         return others <= Counter(key.who for key in map(self.directory.credential, locked) if key is not None)
 
 
-def within(detector: Detector) -> str:
+def format_window(detector: Detector) -> str:
     """Returns the end of a detection's message, such as "within 10 min"."""
     return f"within {format_duration(TABLE[detector].seconds)}"

@@ -43,7 +43,7 @@ class KnownNetworks:
         after_ms = max(self.since_ms + learning_seconds * 1000, now_ms - NEW_MS)
         return any(entry.network == network and entry.first_ms > after_ms for entry in self.networks)
 
-    def seen(self, network: str, now_ms: int) -> KnownNetworks:
+    def with_use(self, network: str, now_ms: int) -> KnownNetworks:
         """Returns the record after a use, or the same object if nothing needs to be stored."""
         recent = self.recent(now_ms)
         known = next((entry for entry in recent if entry.network == network), None)

@@ -20,10 +20,10 @@ class LockoutTrial:
         self._canary, self._guessing = canary, SignInDetectors()
         self.lockouts = Lockouts()
 
-    def fail(self, address: str, policy: Policy, now_ms: int) -> None:
+    def record_failure(self, address: str, policy: Policy, now_ms: int) -> None:
         """Analyzes one failed sign-in with the self-test's key."""
         round_ = Round(now_ms=now_ms, policy=policy, directory=self, lockouts=self.lockouts, allowances=())
-        finish(self._guessing.judge(round_, Failures(address=address, count=1, keys={self._canary: 1})))
+        finish(self._guessing.analyze(round_, Failures(address=address, count=1, keys={self._canary: 1})))
 
     def credential(self, claimed: str) -> Credential | None:
         return Credential(who=f"canary/{claimed}", created_ms=0)

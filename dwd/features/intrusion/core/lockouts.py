@@ -43,7 +43,7 @@ class Subject:
         """The record name of this subject's lockout in the control group."""
         return f"{self.credential}@{self.place}"
 
-    def is_named(self, target: str) -> bool:
+    def matches(self, target: str) -> bool:
         """Returns whether `target`, which is a key, account, address or network, matches this subject."""
         return target in {self.credential, self.who} or overlap(target, self.place)
 
@@ -76,13 +76,15 @@ class Allowance:
     comment: str = ""
     author: str = ""
 
-    def holds(self, now_ms: int) -> bool:
+    def is_active(self, now_ms: int) -> bool:
         return not 0 < self.until_ms <= now_ms
 
 
 def is_allowed(allowances: Iterable[Allowance], detector: Detector, subject: Subject, now_ms: int) -> bool:
     return any(
-        entry.holds(now_ms) and (not entry.detectors or detector in entry.detectors) and subject.is_named(entry.target)
+        entry.is_active(now_ms)
+        and (not entry.detectors or detector in entry.detectors)
+        and subject.matches(entry.target)
         for entry in allowances
     )
 
@@ -94,7 +96,7 @@ class Lockouts:
         self._by_name = {lockout.subject.name: lockout for lockout in kept}
         self.changes: dict[str, Lockout | None] = {}
 
-    def in_force(self, now_ms: int) -> list[Lockout]:
+    def list_active(self, now_ms: int) -> list[Lockout]:
         return [lockout for lockout in self._by_name.values() if now_ms < lockout.until_ms]
 
     def find(self, credential: str, place: str, now_ms: int) -> Lockout | None:

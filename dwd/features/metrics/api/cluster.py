@@ -33,7 +33,7 @@ from dwd.runtime.observability.query import (
     Series,
     Span,
 )
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 SPAN_SECONDS = 8.0
 PROBE_SECONDS = 0.5
@@ -74,7 +74,7 @@ class ClusterHistory:
         self._ranges = asyncio.Semaphore(2 * RANGES_AT_ONCE)
 
     async def ask(self, queries: tuple[Query, ...], span: Span, deadline: float) -> Answer:
-        require_few(len(queries))
+        check_query_count(len(queries))
         async with range_slot(self._ranges, span, deadline - MERGE_SECONDS - self._clock.monotonic()):
             return await self._ask_all(queries, span, deadline)
 
@@ -96,23 +96,25 @@ class ClusterHistory:
         self._silent = set(silent)
         return Answer(
             times_ms=span.times_ms(now_ms),
-            results=await in_turns(self._merge_answers(queries, answers)),
+            results=await run_in_steps(self._merge_answers(queries, answers)),
             unreachable=tuple(sorted(names[node] for node in silent)),
         )
 
-    async def tell(self, request: pb.TellMetricsRequest, deadline: float) -> pb.TellMetricsReply:
+    async def answer_peer(self, request: pb.TellMetricsRequest, deadline: float) -> pb.TellMetricsReply:
         """Answers another node. Raises DwError."""
         encoded = request.asked.SerializeToString()
         queries, span = _decode_request(encoded) if len(encoded) <= REQUEST_BYTES_MAX else _parse_request(request.asked)
         name = self._names()[self._node]
-        return partials_message(await self._local.tell(name, queries, span, request.now_unix_ms, deadline))
+        return partials_message(await self._local.evaluate_partials(name, queries, span, request.now_unix_ms, deadline))
 
     async def _fetch_partials(
         self, node: NodeId, request: pb.TellMetricsRequest, queries: Sequence[Query], span: Span, deadline: float
     ) -> list[Partial]:
         if node == self._node:
             async with asyncio.timeout(deadline - self._clock.monotonic()):
-                return await self._local.tell(self._names()[node], queries, span, request.now_unix_ms, deadline)
+                return await self._local.evaluate_partials(
+                    self._names()[node], queries, span, request.now_unix_ms, deadline
+                )
         if node in self._silent:
             await self._calls(node, pb.TellMetricsRequest(), min(PROBE_SECONDS, deadline - self._clock.monotonic()))
         reply = await self._calls(node, request, deadline - self._clock.monotonic())
@@ -178,7 +180,7 @@ def _decode_request(encoded: bytes) -> tuple[tuple[Query, ...], Span]:
 
 
 def _parse_request(request: pb.QueryMetricsRequest) -> tuple[tuple[Query, ...], Span]:
-    require_modest(request)
+    check_request_limits(request)
     request.DiscardUnknownFields()  # they would make the cache's keys unbounded
     return tuple(_decode_query(query.SerializeToString()) for query in request.queries), span_of(request)
 
@@ -209,14 +211,14 @@ def span_of(request: pb.QueryMetricsRequest) -> Span:
     return Span(seconds=request.seconds, step_seconds=request.step_seconds, end_unix_ms=request.end_unix_ms)
 
 
-def require_few(queries: int) -> None:
+def check_query_count(queries: int) -> None:
     if queries > QUERIES_MAX:
         raise InvalidArgument("metrics.query", f"too many queries: {queries}", hint=f"send at most {QUERIES_MAX}")
 
 
-def require_modest(request: pb.QueryMetricsRequest) -> None:
+def check_request_limits(request: pb.QueryMetricsRequest) -> None:
     """Raises InvalidArgument for too many queries or patterns. Call it before parsing any query."""
-    require_few(len(request.queries))
+    check_query_count(len(request.queries))
     patterns = {matcher.value for query in request.queries for matcher in query.where if matcher.match.endswith("~")}
     if len(patterns) > PATTERNS_MAX:
         message = f"too many patterns: {len(patterns)}"

@@ -11,9 +11,9 @@ from dwd.features.metrics import catalogue
 from dwd.features.metrics.api.cluster import (
     SPAN_SECONDS,
     ClusterHistory,
+    check_request_limits,
     query_message,
     query_of,
-    require_modest,
     span_of,
 )
 from dwd.features.metrics.evaluation import VALUES_A_PIECE, too_large
@@ -21,7 +21,7 @@ from dwd.features.metrics.promql import duration, promql
 from dwd.pb.admin.v1 import metrics_pb2 as pb
 from dwd.runtime.observability.prometheus_names import prometheus_name
 from dwd.runtime.observability.query import Answer, Query, Span
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 NOW_SECONDS = 3.0
 """How long a query for a single point waits for the nodes."""
@@ -49,17 +49,17 @@ def list_metrics(request: pb.ListMetricsRequest) -> pb.ListMetricsReply:
 async def query_metrics(history: ClusterHistory, clock: Clock, request: pb.QueryMetricsRequest) -> pb.QueryMetricsReply:
     if not request.queries:
         raise InvalidArgument("metrics.query", "no query specified", hint="specify a metric in `queries`")
-    require_modest(request)
+    check_request_limits(request)
     queries, span = tuple(map(_checked, request.queries)), span_of(request)
     seconds = SPAN_SECONDS if span.points > 1 else NOW_SECONDS
     answer = await history.ask(queries, span, clock.monotonic() + seconds)
-    return await in_turns(_build_reply(queries, span, answer))
+    return await run_in_steps(_build_reply(queries, span, answer))
 
 
 def _checked(message: pb.MetricQuery) -> Query:
     """Fills in the defaults, and refuses what the metric cannot answer. Raises InvalidArgument and NotFound."""
-    instrument = catalogue.declared(query_of(message).metric)
-    query = replace(query_of(message, catalogue.reads(instrument)[0]), metric=instrument.name)
+    instrument = catalogue.find_metric(query_of(message).metric)
+    query = replace(query_of(message, catalogue.supported_reads(instrument)[0]), metric=instrument.name)
     catalogue.require_answerable(query, instrument)
     return query
 
@@ -73,7 +73,7 @@ def _build_reply(queries: tuple[Query, ...], span: Span, answer: Answer) -> Work
     for query, all_series in zip(queries, answer.results, strict=True):
         result = reply.results.add(
             query=query_message(query),
-            unit=catalogue.unit_of(catalogue.declared(query.metric), query.read),
+            unit=catalogue.unit_of(catalogue.find_metric(query.metric), query.read),
             promql=promql(query, window=duration(span.step)),
         )
         for series in all_series:

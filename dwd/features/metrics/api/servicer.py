@@ -33,4 +33,4 @@ class MetricsServicer(metrics_pb2_grpc.MetricsServicer):
 
     async def TellMetrics(self, request: pb.TellMetricsRequest, context: Context) -> pb.TellMetricsReply:
         seconds = min(context.time_remaining() or SPAN_SECONDS, SPAN_SECONDS)
-        return await self._history.tell(request, self._clock.monotonic() + seconds)
+        return await self._history.answer_peer(request, self._clock.monotonic() + seconds)

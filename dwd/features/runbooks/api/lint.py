@@ -60,7 +60,7 @@ def known_verbs() -> Verbs:
     return Verbs(jobs=frozenset(JOBS), methods=methods)
 
 
-def linted(choice: pb.RunbookChoice) -> pb.RunbookInfo:
+def lint_runbook(choice: pb.RunbookChoice) -> pb.RunbookInfo:
     """Describes the runbook, or lists its problems. Raises NotFound."""
     runbook, problems = lint(source := chosen_source(choice), known_verbs())
     if runbook is None:

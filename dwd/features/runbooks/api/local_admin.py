@@ -29,7 +29,7 @@ from dwd.net.pki.peers import Peer, PeerKind
 MAKERS_MAX = 16
 
 
-def person_behind(view: ControlView, name: str) -> str:
+def find_token_creator(view: ControlView, name: str) -> str:
     """Returns the person who created a token, directly or through other tokens, or "" if a token is gone."""
     for _ in range(MAKERS_MAX):
         kind, _, token = name.partition("/")
@@ -68,7 +68,7 @@ class LocalAdmin:
             state = "not the identity that started the run: it was created later"
         if state != "active":
             raise PermissionDenied("runbook.no_rights", f"{name} is {state}", hint=hint)
-        return Actor(name=name, role=role, person=person_behind(context.meta.view, name))
+        return Actor(name=name, role=role, person=find_token_creator(context.meta.view, name))
 
     def require(self, actor: Actor, verb: str) -> None:
         method = verb if verb in self.verbs.methods else "Jobs/StartJob"
@@ -79,10 +79,10 @@ class LocalAdmin:
     @asynccontextmanager
     async def starting(self, actor: Actor, kind: str, arguments: Mapping[str, str]) -> AsyncIterator[None]:
         call = self._build_call(actor, "Jobs/StartJob", {"kind": kind, "arguments": arguments})
-        calls.describe(call.request, call.message())
-        with self._invoker.middleware.refusing(call.request):
+        calls.populate_request(call.request, call.message())
+        with self._invoker.middleware.record_denials(call.request):
             await require_start(self._context, actor.role, kind, arguments)  # arguments may need more than the verb
-        async with self._invoker.middleware.passing(call.request):
+        async with self._invoker.middleware.wrap_request(call.request):
             yield
 
     async def call(self, actor: Actor, method: str, request: Mapping[str, Any]) -> dict[str, Any]:

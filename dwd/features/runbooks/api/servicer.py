@@ -12,23 +12,23 @@ from typing import Any
 import grpc
 import structlog
 
-from dwd.api.admin.filters import no_match
+from dwd.api.admin.filters import make_filter_error
 from dwd.base.errors import Conflict, NotFound, SafetyRefused
 from dwd.base.ids import JobId, job_name, parse_job_name, stamp_ms
 from dwd.features.context import FeatureContext
-from dwd.features.runbooks.api.lint import chosen_source, info_of, linted
-from dwd.features.runbooks.api.local_admin import person_behind
+from dwd.features.runbooks.api.lint import chosen_source, info_of, lint_runbook
+from dwd.features.runbooks.api.local_admin import find_token_creator
 from dwd.features.runbooks.core import replies
 from dwd.features.runbooks.core.admin_port import Actor
 from dwd.features.runbooks.core.model import JOB_KIND, Entry, Reply, Runbook
 from dwd.features.runbooks.core.parameters import bind
-from dwd.features.runbooks.core.secrecy import revealed, scrubbed
+from dwd.features.runbooks.core.secrecy import mask_secrets, reveal_secrets
 from dwd.features.runbooks.core.templates import as_text
 from dwd.features.runbooks.dry_run import DryRun
 from dwd.features.runbooks.journal import Journal, Run, key_of
-from dwd.features.runbooks.library import load, require_known_spellings, shipped
+from dwd.features.runbooks.library import load, require_compatible_syntax, shipped
 from dwd.features.runbooks.store import RunbookStore
-from dwd.features.runbooks.thread_pool import in_pool
+from dwd.features.runbooks.thread_pool import run_in_pool
 from dwd.features.runbooks.wiring import runbook_context
 from dwd.meta.core.control.job_rows import JobRow, JobState
 from dwd.net.rpc.guard import peer_of
@@ -75,18 +75,18 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
 
     async def LintRunbook(self, request: pb.RunbookChoice, context: Context) -> pb.RunbookInfo:
         async with self._readers:
-            return await in_pool(linted, self._resolve(request))
+            return await run_in_pool(lint_runbook, self._resolve(request))
 
     async def RehearseRunbook(self, request: pb.RunbookOrder, context: Context) -> pb.RunbookRun:
         runbooks, peer = self._runbooks, peer_of(context)
         # Control is not asked, so that a dry run works without a quorum.
         actor = Actor(
-            name=str(peer), role=self._context.role_of(peer), person=person_behind(runbooks.meta.view, str(peer))
+            name=str(peer), role=self._context.role_of(peer), person=find_token_creator(runbooks.meta.view, str(peer))
         )
         async with self._readers:
             runbook, run, secrets = await self._prepare_run(request, actor)
             rehearsal = DryRun(runbooks, self._context.regions.webhooks, actor, secrets)
-            entries, failure = await rehearsal.of(runbook, run.parameters)
+            entries, failure = await rehearsal.run(runbook, run.parameters)
         reply = _encode_run(run, None)
         reply.state, reply.outcome = "failed" if failure else "done", failure
         reply.steps.extend(_encode_steps(entries, "", detailed=True))
@@ -109,7 +109,9 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
             if (run := record.value).job and request.runbook.lower() in {"", run.runbook.removesuffix(OWN_FILE)}
         ]
         if not re.fullmatch(r"[A-Za-z0-9-]*", request.runbook):
-            raise no_match(f"invalid runbook name {request.runbook[:64]!r}", "specify the runbook's name, not its file")
+            raise make_filter_error(
+                f"invalid runbook name {request.runbook[:64]!r}", "specify the runbook's name, not its file"
+            )
         return pb.ListRunbookRunsReply(runs=runs[::-1])
 
     async def GetRunbookRun(self, request: pb.GetRunbookRunRequest, context: Context) -> pb.RunbookRun:
@@ -122,7 +124,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         reply = _encode_run(record.value, row)
         reply.source = "" if request.brief else record.value.source
         entitled = self._context.role_of(peer_of(context)) >= record.value.starter.role
-        entries = [replies.with_last_words(entry) if entitled else entry for entry in await journal.entries(job)]
+        entries = [replies.with_output_tail(entry) if entitled else entry for entry in await journal.entries(job)]
         reply.steps.extend(_encode_steps(entries, reply.job, detailed=entitled and not request.brief))
         children = {job_name(live.job): live for live in self._context.jobs.live()}
         for step in reply.steps:
@@ -131,26 +133,26 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         return reply
 
     async def ApproveRunbookStep(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
-        return _encode_step(await self._reply(request, context, replies.APPROVAL, replies.approved), request.job)
+        return _encode_step(await self._reply(request, context, replies.APPROVAL, replies.add_approval), request.job)
 
     async def AnswerRunbookStep(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
-        return _encode_step(await self._reply(request, context, replies.ANSWER, replies.answered), request.job)
+        return _encode_step(await self._reply(request, context, replies.ANSWER, replies.add_answer), request.job)
 
     async def ClaimRunbookScript(self, request: pb.RunbookWord, context: Context) -> pb.RunbookScript:
-        entry = await self._reply(request, context, replies.SCRIPT, replies.claimed)
+        entry = await self._reply(request, context, replies.SCRIPT, replies.claim_script)
         secrets = await Journal(self._runbooks).secrets(parse_job_name(request.job))
         return pb.RunbookScript(
             script=entry.text,
             attempt=entry.tried_unix_ms,
-            environment={name: as_text(value) for name, value in revealed(entry.input, secrets).items()},
+            environment={name: as_text(value) for name, value in reveal_secrets(entry.input, secrets).items()},
             seconds=(entry.tried_unix_ms + entry.timeout_ms - self._context.clock.unix_ms()) / 1000,
         )
 
     async def ReportRunbookScript(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
-        return _encode_step(await self._reply(request, context, replies.SCRIPT, replies.reported), request.job)
+        return _encode_step(await self._reply(request, context, replies.SCRIPT, replies.add_script_result), request.job)
 
     async def AbandonRunbookScript(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
-        return _encode_step(await self._reply(request, context, replies.SCRIPT, replies.abandoned), request.job)
+        return _encode_step(await self._reply(request, context, replies.SCRIPT, replies.abandon_script), request.job)
 
     def _resolve(self, choice: pb.RunbookChoice) -> pb.RunbookChoice:
         """Replaces the name of a stored runbook with its source."""
@@ -159,14 +161,14 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
 
     async def _describe_stored(self, name: str, source: str) -> pb.RunbookInfo:
         async with self._readers:
-            description = await in_pool(linted, pb.RunbookChoice(source=source))
+            description = await run_in_pool(lint_runbook, pb.RunbookChoice(source=source))
         description.name, description.source = name, ""
         return description
 
     async def _prepare_run(self, request: pb.RunbookOrder, actor: Actor) -> tuple[Runbook, Run, dict[str, str]]:
         source, now = chosen_source(self._resolve(request.runbook)), self._context.clock.unix_ms()
         runbook = await load(self._runbooks, source)
-        require_known_spellings(self._runbooks, runbook, {})
+        require_compatible_syntax(self._runbooks, runbook, {})
         values, secrets = bind(runbook, dict(request.parameters), dict(request.secrets))
         named = {**self._store.list_known(), **shipped()}
         name = runbook.name if named.get(runbook.name, source) == source else runbook.name + OWN_FILE
@@ -178,25 +180,27 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         if (record := await journal.runs.find(key_of(job))) is None:
             raise _build_not_found(job)
         entries = await journal.entries(job)
-        paths = [step.path for step in entries if replies.wanted(step) == want]
+        paths = [step.path for step in entries if replies.pending_input(step) == want]
         if not paths and want == replies.ANSWER:
-            paths = [step.path for step in entries if replies.is_handed_out(step)]
-        if row is None or row.over or (not word.step and len(paths) != 1):
+            paths = [step.path for step in entries if replies.is_script_running(step)]
+        if row is None or row.is_finished or (not word.step and len(paths) != 1):
             message = (
                 f"several steps are waiting; pass --step with one of: {', '.join(paths)}"
                 if paths[1:]
                 else f"{word.job} has no pending {want}"
             )
             raise Conflict("runbook.not_waiting", message, hint=f"see `dwctl runbook status {word.job}`")
-        if rule is replies.claimed and row.state is JobState.PAUSED:
+        if rule is replies.claim_script and row.state is JobState.PAUSED:
             raise Conflict("runbook.paused", f"{word.job} is paused", hint=f"run `dwctl job resume {word.job}`")
         is_script = want == replies.SCRIPT
         actor = await runbooks.admin.identify(str(peer_of(context)), since=row.created if is_script else None)
-        text = scrubbed(word.text, await journal.secrets(job)) if is_script else word.text
+        text = mask_secrets(word.text, await journal.secrets(job)) if is_script else word.text
         now, starter = runbooks.clock.unix_ms(), record.value.starter
         reply = Reply(by=actor.name, person=actor.person, unix_ms=now, agrees=not word.negative, text=text)
         entry = await journal.amend(
-            job, word.step or paths[0], lambda step: rule(replies.of_attempt(step, word.attempt), starter, actor, reply)
+            job,
+            word.step or paths[0],
+            lambda step: rule(replies.require_attempt(step, word.attempt), starter, actor, reply),
         )
         _log.info("runbook step answered", job=word.job, step=entry.path, what=want, by=actor.name, agrees=reply.agrees)
         return entry
@@ -218,7 +222,7 @@ def _encode_run(run: Run, row: JobRow | None) -> pb.RunbookRun:
         job=job_name(run.job) if run.job else "",
         runbook=run.runbook,
         state=run.state or (row.state.name.lower() if row else "failed"),
-        over=bool(run.state) or row is None or row.over,
+        over=bool(run.state) or row is None or row.is_finished,
         outcome=run.outcome or (row.error if row else ""),
         started_by=run.starter.name,
         began_unix_ms=run.began_unix_ms,
@@ -232,7 +236,7 @@ def _encode_unrecorded_run(row: JobRow) -> pb.RunbookRun:
         job=job_name(row.job),
         runbook=next(argument.value for argument in row.arguments if argument.name == "runbook"),
         state=row.state.name.lower(),
-        over=row.over,
+        over=row.is_finished,
         outcome=row.error or row.result,
         started_by=row.asked_by,
         began_unix_ms=stamp_ms(row.created),
@@ -250,7 +254,7 @@ def _encode_steps(entries: Iterable[Entry], job: str, *, detailed: bool) -> Iter
 
 
 def _encode_step(entry: Entry, job: str) -> pb.RunbookStep:
-    move = replies.next_move(entry, job)
+    move = replies.describe_next_action(entry, job)
     return pb.RunbookStep(
         step=entry.path,
         action=entry.action,
@@ -269,7 +273,7 @@ def _encode_step(entry: Entry, job: str) -> pb.RunbookStep:
             for reply in entry.replies
         ],
         job=job_name(entry.job) if entry.job else "",
-        wants=replies.wanted(entry) if move and not replies.is_handed_out(entry) else "",
+        wants=replies.pending_input(entry) if move and not replies.is_script_running(entry) else "",
         next=move,
         choices=replies.choices(entry) if move else (),
     )

@@ -67,11 +67,11 @@ class _Fuel:
         if self._left < 0:
             raise RuntimeError("time or memory limit exceeded")
 
-    def weigh(self, value: object) -> None:
+    def charge_for_size(self, value: object) -> None:
         self.burn(1 + len(value) // CHARACTERS_A_FUEL if isinstance(value, str | bytes) else 1)
         if isinstance(value, list | tuple | dict):
             for part in value.items() if isinstance(value, dict) else value:
-                self.weigh(part)
+                self.charge_for_size(part)
 
 
 class _Metered(Evaluator):
@@ -100,7 +100,7 @@ class _Metered(Evaluator):
             self._tank.burn(ERROR_FUEL)
             return CELEvalError(_describe_error(value))
         if tree.data == "unary":
-            self._tank.weigh(value)
+            self._tank.charge_for_size(value)
         elif tree.data == "member" and isinstance(value, str | list):
             self._tank.burn(len(value) // CHARACTERS_A_FUEL)
         return celtypes.BoolType(value) if isinstance(value, bool) else value

@@ -31,13 +31,13 @@ class Node:
     weight: int = NODE_WEIGHT
     height: int = 0
 
-    def plain(self) -> Any:
+    def to_python(self) -> Any:
         if isinstance(self.value, dict):
             return {key: node.plain() for key, node in self.value.items()}
         return [node.plain() for node in self.value] if isinstance(self.value, list) else self.value
 
 
-def flaw(line: int, message: str) -> InvalidArgument:
+def syntax_error(line: int, message: str) -> InvalidArgument:
     return InvalidArgument("runbook.invalid", message, line=line)
 
 
@@ -46,20 +46,22 @@ def read_document(source: str) -> Node:
     import yaml  # noqa: PLC0415 - a node that runs no runbook never loads it
 
     if len(source.encode()) > SOURCE_BYTES_MAX:
-        raise flaw(1, f"a runbook can be at most {SOURCE_BYTES_MAX} bytes long")
+        raise syntax_error(1, f"a runbook can be at most {SOURCE_BYTES_MAX} bytes long")
     for line, text in enumerate(source.split("\n"), 1):
         if has_controls(text.removesuffix("\r")):
-            raise flaw(line, _CONTROL_CHARACTER_ERROR)
+            raise syntax_error(line, _CONTROL_CHARACTER_ERROR)
     try:
         wanted = yaml.NodeEvent | yaml.CollectionEndEvent
         events = (event for event in yaml.parse(source, yaml.SafeLoader) if isinstance(event, wanted))
         documents = list(_nodes(events, {}, 0))
     except yaml.MarkedYAMLError as error:
-        raise flaw(error.problem_mark.line + 1 if error.problem_mark else 1, f"invalid YAML: {error.problem}") from None
+        raise syntax_error(
+            error.problem_mark.line + 1 if error.problem_mark else 1, f"invalid YAML: {error.problem}"
+        ) from None
     except (yaml.YAMLError, ValueError, OverflowError):
-        raise flaw(1, "invalid YAML: the file contains non-text characters") from None
+        raise syntax_error(1, "invalid YAML: the file contains non-text characters") from None
     if len(documents) != 1:
-        raise flaw(documents[1].line if documents else 1, "a file must contain exactly one runbook")
+        raise syntax_error(documents[1].line if documents else 1, "a file must contain exactly one runbook")
     return documents[0]
 
 
@@ -72,15 +74,15 @@ def _nodes(events: Iterator[Any], anchors: dict[str, Node | None], depth: int) -
         if kind == "AliasEvent":
             if (known := anchors.get(event.anchor)) is None:
                 why = "refers to itself" if event.anchor in anchors else "is not defined"
-                raise flaw(line, f"*{event.anchor} {why}")
+                raise syntax_error(line, f"*{event.anchor} {why}")
             yield known
             continue
         if event.tag or depth > DEPTH_MAX:
-            raise flaw(line, "tags are not allowed" if event.tag else "the document is nested too deeply")
+            raise syntax_error(line, "tags are not allowed" if event.tag else "the document is nested too deeply")
         anchors[event.anchor] = None
         if kind == "ScalarEvent":
             if has_controls(event.value):
-                raise flaw(line, _CONTROL_CHARACTER_ERROR)
+                raise syntax_error(line, _CONTROL_CHARACTER_ERROR)
             value = event.value if event.style else _parse_scalar(event.value)
             node = Node(value=value, line=line, weight=NODE_WEIGHT + len(event.value.encode()))
         else:
@@ -99,12 +101,12 @@ def _build_collection(parts: list[Node], line: int, *, keyed: bool) -> Node:
         1 + max((part.height for part in parts), default=0),
     )
     if weight > WEIGHT_MAX or height > DEPTH_MAX:
-        raise flaw(line, "the document is too large after expanding its aliases")
+        raise syntax_error(line, "the document is too large after expanding its aliases")
     mapping: dict[str, Node] = {}
     for key, node in zip(parts[::2], parts[1::2], strict=True) if keyed else ():
         if not isinstance(key.value, str):
-            raise flaw(key.line, "a key must be a string; quote expressions inside { }")
+            raise syntax_error(key.line, "a key must be a string; quote expressions inside { }")
         if key.value in mapping:
-            raise flaw(key.line, f"duplicate key {key.value[:64]}")
+            raise syntax_error(key.line, f"duplicate key {key.value[:64]}")
         mapping[key.value] = Node(value=node.value, line=key.line)
     return Node(value=mapping if keyed else parts, line=line, weight=weight, height=height)

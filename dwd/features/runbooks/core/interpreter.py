@@ -14,16 +14,16 @@ from typing import Any
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
-from dwd.features.runbooks.core.model import APPROVALS_MAX, OPEN, Action, Entry, Runbook, State, Step, clipped
-from dwd.features.runbooks.core.secrecy import require_placed
+from dwd.features.runbooks.core.model import APPROVALS_MAX, OPEN, Action, Entry, Runbook, State, Step, clip_text
+from dwd.features.runbooks.core.secrecy import check_secret_fields
 from dwd.features.runbooks.core.templates import (
     UNKNOWN,
     Unforeseen,
     Variables,
     as_text,
-    filled,
-    for_people,
-    holds,
+    evaluate_condition,
+    render_plain_text,
+    render_value,
     value_of,
 )
 
@@ -83,7 +83,7 @@ class Task:
         """Returns the input as the arguments of a job, without the empty ones."""
         return {name: as_text(value) for name, value in self.input.items() if value is not None and value != ""}
 
-    def judged(self, entry: Entry, result: Any) -> Entry:
+    def apply_result(self, entry: Entry, result: Any) -> Entry:
         """Returns the step's record after applying `expect`, `keep` and `say` to its result.
 
         A completed action stays done even if `say` or `keep` fails. Otherwise it would be retried, and never undone.
@@ -91,13 +91,13 @@ class Task:
         step, variables = self.step, {**self.variables, "result": result}
         entry = replace(entry, state=State.DONE, error="")
         try:
-            if step.expect and not holds(step.expect, variables):
-                entry = failed(entry, f"expected {step.expect}")
+            if step.expect and not evaluate_condition(step.expect, variables):
+                entry = mark_failed(entry, f"expected {step.expect}")
             output = value_of(step.keep, variables) if step.keep else result
             if len(json.dumps(output)) > OUTPUT_BYTES_MAX:
                 output = "too large to record: select a part with `keep`"
             entry = replace(entry, output=output)
-            return replace(entry, text=clipped(for_people(step.say, variables) or entry.text, TEXT_BYTES_MAX))
+            return replace(entry, text=clip_text(render_plain_text(step.say, variables) or entry.text, TEXT_BYTES_MAX))
         except Unforeseen as error:
             return replace(entry, state=State.UNSURE, error=error.message)
         except InvalidArgument as error:
@@ -115,12 +115,12 @@ class Turn:
     not_undone: tuple[str, ...] = ()
 
 
-def failed(entry: Entry, why: str) -> Entry:
-    return replace(entry, state=State.FAILED, error=clipped(why, ERROR_BYTES_MAX))
+def mark_failed(entry: Entry, why: str) -> Entry:
+    return replace(entry, state=State.FAILED, error=clip_text(why, ERROR_BYTES_MAX))
 
 
-def in_doubt(entry: Entry, why: str) -> Entry:
-    return replace(failed(entry, f"it is unknown whether the step took effect: {why}"), state=State.DOUBTFUL)
+def mark_in_doubt(entry: Entry, why: str) -> Entry:
+    return replace(mark_failed(entry, f"it is unknown whether the step took effect: {why}"), state=State.DOUBTFUL)
 
 
 class Interpreter:
@@ -132,14 +132,14 @@ class Interpreter:
         self._variables = {"params": parameters, "run": {"id": run, "by": by}}
         self._prepared: dict[str, Task] = {}
 
-    def turn(self, entries: Mapping[str, Entry], mode: Mode) -> Turn:
+    def next_turn(self, entries: Mapping[str, Entry], mode: Mode) -> Turn:
         forward = _Walk(entries, self._prepared, mode)
-        failure = forward.sequence(self._runbook.steps, "", {**self._variables, "steps": {}}, self._room) or ""
+        failure = forward.visit_sequence(self._runbook.steps, "", {**self._variables, "steps": {}}, self._room) or ""
         if forward.tasks or mode is Mode.REHEARSE or not (failure or mode is Mode.CANCEL):
             return Turn(tasks=tuple(forward.tasks), failure=failure)
         back, troubles = _Walk(entries, self._prepared, Mode.RUN), [*forward.foreign]
         for step, indices, variables, room in reversed(forward.undoable):
-            trouble = back.sequence(step.undo, indices, variables, room)
+            trouble = back.visit_sequence(step.undo, indices, variables, room)
             if trouble is None:
                 return Turn(tasks=tuple(back.tasks), failure=failure)
             troubles.append(trouble)
@@ -161,7 +161,7 @@ class _Walk:
         self.foreign: list[str] = []
         self.undoable: list[tuple[Step, str, Variables, int]] = []
 
-    def sequence(self, steps: tuple[Step, ...], indices: str, variables: Variables, room: int) -> str | None:
+    def visit_sequence(self, steps: tuple[Step, ...], indices: str, variables: Variables, room: int) -> str | None:
         first = ""
         for step in steps:
             outcome = self._visit_step(step, indices, variables, room)
@@ -180,12 +180,12 @@ class _Walk:
         if task.verdict or not step.children:
             outcome = self._visit_leaf(task, indices, variables, room)
         elif step.action is Action.STEPS:
-            outcome = self.sequence(step.children, indices, variables, room)
+            outcome = self.visit_sequence(step.children, indices, variables, room)
         else:
             outcomes = [self._visit_step(child, indices, variables, room) for child in step.children]
             outcome = None if None in outcomes else next(filter(None, outcomes), "")
         handlers = step.on_failure if outcome and self._mode is not Mode.REHEARSE else ()
-        if self.sequence(handlers, indices, {**variables, "error": outcome}, room) is None:
+        if self.visit_sequence(handlers, indices, {**variables, "error": outcome}, room) is None:
             return None
         return "" if outcome and step.optional else outcome
 
@@ -231,7 +231,7 @@ class _Walk:
 
 def _render_title(step: Step, variables: Variables) -> str:
     try:
-        return clipped(for_people(step.title, variables), TITLE_BYTES_MAX) if not step.for_each else ""
+        return clip_text(render_plain_text(step.title, variables), TITLE_BYTES_MAX) if not step.for_each else ""
     except InvalidArgument:
         return ""
 
@@ -245,16 +245,16 @@ def _evaluate_items(task: Task, room: int) -> Task:
 
 def _evaluate_input(task: Task) -> Task:
     step, variables = task.step, task.variables
-    if step.condition and not holds(step.condition, variables):
+    if step.condition and not evaluate_condition(step.condition, variables):
         return replace(task, verdict=State.SKIPPED)
-    given, text = filled(dict(step.given), variables), step.subject
+    given, text = render_value(dict(step.given), variables), step.subject
     if step.verb:
-        require_placed(given, of_job=step.starts_job)
+        check_secret_fields(given, of_job=step.starts_job)
         return replace(task, input=given)
     if step.action is Action.APPROVE and given["count"] not in range(1, APPROVALS_MAX + 1):
         raise InvalidArgument("runbook.count", f"count must be between 1 and {APPROVALS_MAX}")
     if step.action is not Action.RUN:
-        text = clipped(for_people(text, variables), TEXT_BYTES_MAX)
+        text = clip_text(render_plain_text(text, variables), TEXT_BYTES_MAX)
     return replace(task, input=given, text=text)
 
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from typing import Any
 
-from dwd.base.choices import parse_boolean, spelled_as
+from dwd.base.choices import match_spelling, parse_boolean
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import exact_seconds
 from dwd.base.units import DAY_MS
@@ -23,7 +23,7 @@ from dwd.features.runbooks.core.model import APPROVALS_MAX, JOB_KIND, Action, Pa
 from dwd.features.runbooks.core.parameters import TYPES
 from dwd.features.runbooks.core.repair_waits import update_repair_waits
 from dwd.features.runbooks.core.secrecy import SECRET_FIELDS
-from dwd.features.runbooks.core.templates import FILLED_BYTES_MAX, pieces, references, sole_expression
+from dwd.features.runbooks.core.templates import FILLED_BYTES_MAX, references, sole_expression, split_template
 
 STEPS_MAX = 100
 ATTEMPTS_MAX = 10
@@ -65,7 +65,7 @@ def lint(source: str, verbs: Verbs) -> tuple[Runbook | None, list[Problem]]:
     except InvalidArgument as error:
         return None, [Problem(line=int(str(error.fields["line"])), message=error.message)]
     reader = _Reader(verbs)
-    runbook = reader.runbook(root)
+    runbook = reader.parse_runbook(root)
     if reader.problems:
         return None, sorted(reader.problems)[:PROBLEMS_MAX]
     return replace(runbook, steps=update_repair_waits(runbook.steps)), []
@@ -91,7 +91,7 @@ class _Reader:
         self._has_scripts = False
         self._new_spellings: set[int] = set()
 
-    def runbook(self, root: Node) -> Runbook:
+    def parse_runbook(self, root: Node) -> Runbook:
         fields = self._parse_fields(root, ("name", "summary", "description", "parameters", "steps"))
         name = self._get(fields, "name", "")
         if not re.fullmatch(r"[a-z][a-z0-9-]{0,47}", name):
@@ -133,7 +133,7 @@ class _Reader:
             description=self._get(fields, "description", ""),
             required=self._parse_flag(fields, "required"),
             secret=secret,
-            default=Node(value=self._get(fields, "default", TYPES.get(kind, str)()), line=node.line).plain(),
+            default=Node(value=self._get(fields, "default", TYPES.get(kind, str)()), line=node.line).to_python(),
         )
 
     def _parse_steps(self, fields: Fields, key: str, names: Names, *, undoing: bool) -> tuple[tuple[Step, ...], Names]:
@@ -256,7 +256,7 @@ class _Reader:
         self._templates(count, names)
         if "${{" not in str(count.value) and count.value not in range(1, APPROVALS_MAX + 1):
             self._note(count, f"count must be between 1 and {APPROVALS_MAX}")
-        return {"role": role, "count": count.plain()}
+        return {"role": role, "count": count.to_python()}
 
     def _text(self, fields: Fields, key: str, names: Names) -> str:
         if text := str(self._get(fields, key, "")):
@@ -270,7 +270,7 @@ class _Reader:
         elif isinstance(node.value, str):
             try:
                 if not (takes_secret and sole_expression(node.value) in self._secrets):
-                    for expression in pieces(node.value)[1::2]:
+                    for expression in split_template(node.value)[1::2]:
                         self._resolve(node, expression, names)
             except InvalidArgument as error:
                 self._note(node, error.message)
@@ -314,7 +314,7 @@ class _Reader:
     def _parse_choice(self, fields: Fields, key: str, default: str, words: Iterable[str]) -> str:
         """Returns the field's canonical spelling among `words`, or its text if none matches."""
         text = self._get(fields, key, default)
-        if (word := spelled_as(text, words)) != text:
+        if (word := match_spelling(text, words)) != text:
             self._new_spellings.add(fields[key].line)
         return word
 

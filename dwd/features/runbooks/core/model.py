@@ -7,7 +7,7 @@ from dataclasses import field
 from enum import StrEnum
 from typing import Any
 
-from dwd.base.escaping import visible_lines
+from dwd.base.escaping import escape_lines
 from dwd.base.frozen import frozen
 from dwd.base.ids import JobId
 
@@ -142,7 +142,7 @@ class Entry:
     """A dwctl process has claimed the script to run it."""
 
 
-def clipped(text: str, bytes_max: int) -> str:
+def clip_text(text: str, bytes_max: int) -> str:
     """Truncates text to fit a record, and escapes terminal control characters."""
-    safe = visible_lines(text.strip()[: bytes_max + 1]).encode()
+    safe = escape_lines(text.strip()[: bytes_max + 1]).encode()
     return safe.decode() if len(safe) <= bytes_max else safe[:bytes_max].decode(errors="ignore") + "..."

@@ -10,7 +10,7 @@ from dwd.base.choices import parse_boolean
 from dwd.base.errors import InvalidArgument
 from dwd.base.escaping import has_controls
 from dwd.features.runbooks.core.model import Parameter, Runbook
-from dwd.features.runbooks.core.secrecy import handle
+from dwd.features.runbooks.core.secrecy import secret_handle
 
 TYPES: Mapping[str, type] = {"string": str, "integer": int, "boolean": bool, "list": list}
 BYTES_MAX = 8 * 1024
@@ -47,7 +47,7 @@ def bind(
         if parameter.secret and text is not None and not text.strip():
             raise InvalidArgument("runbook.parameter", f"the secret {parameter.name} is empty", hint=how)
         if parameter.secret and text:
-            hidden[handle(f"params.{parameter.name}")], text = text, handle(f"params.{parameter.name}")
+            hidden[secret_handle(f"params.{parameter.name}")], text = text, secret_handle(f"params.{parameter.name}")
         values[parameter.name] = parameter.default if text is None else _parse_value(parameter, text)
     return values, hidden
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied
-from dwd.base.escaping import shell_word
+from dwd.base.escaping import quote_for_shell
 from dwd.base.units import counted
 from dwd.features.runbooks.core.admin_port import Actor
-from dwd.features.runbooks.core.interpreter import TEXT_BYTES_MAX, failed, in_doubt
-from dwd.features.runbooks.core.model import Action, Entry, Reply, State, clipped
-from dwd.features.runbooks.core.secrecy import require_placed
+from dwd.features.runbooks.core.interpreter import TEXT_BYTES_MAX, mark_failed, mark_in_doubt
+from dwd.features.runbooks.core.model import Action, Entry, Reply, State, clip_text
+from dwd.features.runbooks.core.secrecy import check_secret_fields
 from dwd.features.runbooks.core.templates import as_text
 from dwd.meta.core.control.rows import Role
 
@@ -20,18 +20,18 @@ COMMENT_BYTES_MAX = 500
 APPROVAL, ANSWER, SCRIPT = "approval", "answer", "script"
 
 
-def wanted(entry: Entry) -> str:
+def pending_input(entry: Entry) -> str:
     """Returns what the step needs from a person now, if anything."""
-    if entry.state not in {State.WAITING, State.DOUBTFUL} or settled(entry) is not None:
+    if entry.state not in {State.WAITING, State.DOUBTFUL} or apply_replies(entry) is not None:
         return ""
     if entry.state is State.DOUBTFUL or entry.action is Action.ASK:
         return ANSWER
     return APPROVAL if entry.action is Action.APPROVE else SCRIPT
 
 
-def is_handed_out(entry: Entry) -> bool:
+def is_script_running(entry: Entry) -> bool:
     """Returns whether a dwctl process has claimed the step's script and not yet reported its result."""
-    return entry.claimed and wanted(entry) == SCRIPT
+    return entry.claimed and pending_input(entry) == SCRIPT
 
 
 def choices(entry: Entry) -> tuple[str, ...]:
@@ -40,22 +40,22 @@ def choices(entry: Entry) -> tuple[str, ...]:
     return tuple(map(as_text, entry.input.get("choices", ()))) if entry.action is Action.ASK else ()
 
 
-def next_move(entry: Entry, job: str) -> str:
+def describe_next_action(entry: Entry, job: str) -> str:
     """Returns what a person has to do for the step to go on, if anything."""
-    want, place = wanted(entry), f"--step {shell_word(entry.path)}"
+    want, place = pending_input(entry), f"--step {quote_for_shell(entry.path)}"
     if want == APPROVAL:
         missing = counted(entry.input["count"] - len(entry.replies), "more operator")
         return f"{missing} with role {entry.input['role']} must approve: dwctl runbook approve {job} {place}"
     if want == ANSWER:
-        return f"answer with: dwctl runbook answer {job} {'|'.join(map(shell_word, choices(entry))) or 'TEXT'} {place}"
-    if is_handed_out(entry):
+        return f"answer with: dwctl runbook answer {job} {'|'.join(map(quote_for_shell, choices(entry))) or 'TEXT'} {place}"
+    if is_script_running(entry):
         return f"dwctl is running the script; if that process died: dwctl runbook answer {job} done|again|fail {place}"
     if want == SCRIPT:
         return f"whoever started the run must run the script: dwctl runbook status {job} --follow --allow-scripts"
     return ""
 
 
-def approved(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
+def add_approval(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
     """Adds an approval or a refusal. Raises Conflict, PermissionDenied."""
     _require(entry, APPROVAL)
     if actor.role < Role[entry.input["role"].upper()]:
@@ -71,29 +71,29 @@ def approved(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
         raise Conflict(
             "runbook.approved", f"{actor.person} has already approved", hint="ask another operator to approve"
         )
-    return replace(entry, replies=(*entry.replies, replace(reply, text=clipped(reply.text, COMMENT_BYTES_MAX))))
+    return replace(entry, replies=(*entry.replies, replace(reply, text=clip_text(reply.text, COMMENT_BYTES_MAX))))
 
 
-def answered(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
+def add_answer(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
     """Adds an answer. It requires the starter's role, because it affects what runs with the starter's rights.
 
     A claimed script also accepts an answer, because only a person can know that its dwctl process has died.
     """
-    if is_handed_out(entry):
-        entry = in_doubt(entry, "the script did not report a result")
+    if is_script_running(entry):
+        entry = mark_in_doubt(entry, "the script did not report a result")
     _require(entry, ANSWER)
     if actor.role < starter.role:
         message = f"answering in this run requires the role {starter.role.name.lower()}"
         raise PermissionDenied("runbook.role", message, hint=f"contact {starter.name}")
     if choices(entry) and reply.text not in choices(entry):
         raise InvalidArgument("runbook.answer", f"the answer must be one of: {', '.join(choices(entry))}")
-    if clipped(reply.text, COMMENT_BYTES_MAX) != reply.text.strip():
+    if clip_text(reply.text, COMMENT_BYTES_MAX) != reply.text.strip():
         raise InvalidArgument("runbook.answer", f"an answer must be text of at most {COMMENT_BYTES_MAX} bytes")
-    require_placed({"an answer": reply.text}, of_job=False)
+    check_secret_fields({"an answer": reply.text}, of_job=False)
     return replace(entry, replies=(replace(reply, text=reply.text.strip()),))
 
 
-def claimed(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
+def claim_script(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
     """Marks the script as claimed by a dwctl process. A script can be claimed only once."""
     _require_script(entry, starter, actor)
     if entry.claimed:
@@ -103,26 +103,26 @@ def claimed(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
     return replace(entry, claimed=True)
 
 
-def reported(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
+def add_script_result(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
     """Records the script's result and output."""
     _require_claim(entry, starter, actor)
-    return replace(entry, replies=(replace(reply, text=""),), output={"output": clipped(reply.text, TEXT_BYTES_MAX)})
+    return replace(entry, replies=(replace(reply, text=""),), output={"output": clip_text(reply.text, TEXT_BYTES_MAX)})
 
 
-def abandoned(entry: Entry, starter: Actor, actor: Actor, _reply: Reply) -> Entry:
+def abandon_script(entry: Entry, starter: Actor, actor: Actor, _reply: Reply) -> Entry:
     """Records that the script was interrupted, so its outcome is unknown."""
     _require_claim(entry, starter, actor)
-    return in_doubt(entry, "the script was interrupted")
+    return mark_in_doubt(entry, "the script was interrupted")
 
 
-def of_attempt(entry: Entry, attempt: int) -> Entry:
+def require_attempt(entry: Entry, attempt: int) -> Entry:
     """Returns the entry. Raises Conflict if `attempt` is stale, because the script has been restarted since."""
     if attempt not in {0, entry.tried_unix_ms}:
         raise Conflict("runbook.not_waiting", f"{entry.path} was restarted", hint="see `dwctl runbook status`")
     return entry
 
 
-def settled(entry: Entry) -> Entry | None:
+def apply_replies(entry: Entry) -> Entry | None:
     """Returns the waiting step's record with its replies applied, or None if it needs more replies."""
     if not entry.replies:
         return None
@@ -131,16 +131,16 @@ def settled(entry: Entry) -> Entry | None:
         state = {"done": State.DONE, "again": State.RETRYING, "fail": State.FAILED}[last.text]
         return replace(entry, state=state, error=f"the outcome was unknown, and {last.by} answered: {last.text}")
     if entry.action is Action.RUN:
-        return done if last.agrees else failed(entry, "the script failed")
+        return done if last.agrees else mark_failed(entry, "the script failed")
     if entry.action is Action.ASK:
         return replace(done, output={"answer": last.text, "by": last.by})
     if not last.agrees:
-        return failed(entry, f"{last.by} rejected the step. {last.text}")
+        return mark_failed(entry, f"{last.by} rejected the step. {last.text}")
     enough = len(entry.replies) >= entry.input["count"]
     return replace(done, output={"by": [reply.by for reply in entry.replies]}) if enough else None
 
 
-def with_last_words(entry: Entry) -> Entry:
+def with_output_tail(entry: Entry) -> Entry:
     """Appends the end of a failed script's output to its error.
 
     The stored error is logged and visible to every role, so it omits the output.
@@ -163,5 +163,5 @@ def _require_claim(entry: Entry, starter: Actor, actor: Actor) -> None:
 
 
 def _require(entry: Entry, want: str) -> None:
-    if wanted(entry) != want:
+    if pending_input(entry) != want:
         raise Conflict("runbook.not_waiting", f"{entry.path} has no pending {want}", hint="see `dwctl runbook status`")

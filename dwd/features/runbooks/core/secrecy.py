@@ -16,25 +16,25 @@ SECRET_FIELDS = frozenset({"identity", "secret", "client_secret", "secret_key", 
 _MARK = "<secret "
 
 
-def handle(name: str) -> str:
+def secret_handle(name: str) -> str:
     return f"{_MARK}{name}>"
 
 
-def concealed(value: Any, name: str, found: dict[str, str]) -> Any:
+def conceal_secrets(value: Any, name: str, found: dict[str, str]) -> Any:
     """Returns an answer with handles in place of its secrets, which are added to `found`."""
     if isinstance(value, dict):
-        return {key: concealed(item, f"{name}.{key}", found) for key, item in value.items()}
+        return {key: conceal_secrets(item, f"{name}.{key}", found) for key, item in value.items()}
     if isinstance(value, list):
-        return [concealed(item, f"{name}.{place}", found) for place, item in enumerate(value)]
+        return [conceal_secrets(item, f"{name}.{place}", found) for place, item in enumerate(value)]
     if value and isinstance(value, str) and name.rpartition(".")[2] in SECRET_FIELDS:
-        found[handle(name)] = value
-        return handle(name)
+        found[secret_handle(name)] = value
+        return secret_handle(name)
     if isinstance(value, str) and value.startswith(_MARK):  # any client can give an object such a name
-        return handle("imitated")
+        return secret_handle("imitated")
     return value
 
 
-def require_placed(request: Mapping[str, Any], *, of_job: bool) -> None:
+def check_secret_fields(request: Mapping[str, Any], *, of_job: bool) -> None:
     """Raises InvalidArgument if a secret is in an ordinary field, or an ordinary value is in a secret field."""
     for name, value in request.items():
         if name in SECRET_FIELDS and not of_job:
@@ -44,11 +44,11 @@ def require_placed(request: Mapping[str, Any], *, of_job: bool) -> None:
             raise InvalidArgument("runbook.secret", f"{name} cannot contain a secret, because others could read it")
 
 
-def revealed(request: Mapping[str, Any], secrets: Mapping[str, str]) -> dict[str, Any]:
+def reveal_secrets(request: Mapping[str, Any], secrets: Mapping[str, str]) -> dict[str, Any]:
     return {name: secrets.get(value, value) if isinstance(value, str) else value for name, value in request.items()}
 
 
-def scrubbed(text: str, secrets: Mapping[str, str]) -> str:
+def mask_secrets(text: str, secrets: Mapping[str, str]) -> str:
     """Masks the secrets in the output of a script or method."""
     for secret in sorted(secrets.values(), key=len, reverse=True):
         text = text.replace(secret, "***")

@@ -23,7 +23,7 @@ UNKNOWN = object()
 """The placeholder for the output of a step that a dry run did not execute."""
 
 
-def pieces(text: str) -> list[str]:
+def split_template(text: str) -> list[str]:
     """Splits a template into literals at even indexes and expressions at odd indexes."""
     first, *rest = text.split("${{")
     parts = [first]
@@ -37,7 +37,7 @@ def pieces(text: str) -> list[str]:
 
 def sole_expression(text: str) -> str:
     """Returns the expression if the text consists of exactly one, and "" otherwise."""
-    match pieces(text.strip()):
+    match split_template(text.strip()):
         case ["", expression, ""]:
             return expression
         case _:
@@ -62,35 +62,35 @@ def value_of(expression: str, variables: Variables) -> Any:
     return cel.evaluate(expression, {name: variables.get(name) for name, _ in used} | {"steps": steps})
 
 
-def holds(expression: str, variables: Variables) -> bool:
+def evaluate_condition(expression: str, variables: Variables) -> bool:
     verdict = value_of(expression, variables)
     if not isinstance(verdict, bool):
         raise InvalidArgument("runbook.expression", f"`{expression[:80]}` is not a boolean")
     return verdict
 
 
-def filled(value: Any, variables: Variables) -> Any:
+def render_value(value: Any, variables: Variables) -> Any:
     """Renders all templates in a value. A string that is a single expression takes the type of its result."""
     if isinstance(value, dict):
-        value = {key: filled(item, variables) for key, item in value.items()}
+        value = {key: render_value(item, variables) for key, item in value.items()}
     elif isinstance(value, list):
-        value = [filled(item, variables) for item in value]
+        value = [render_value(item, variables) for item in value]
     elif isinstance(value, str):
         sole = sole_expression(value)
-        value = value_of(sole, variables) if sole else worded(value, variables)
+        value = value_of(sole, variables) if sole else render_text(value, variables)
     if len(json.dumps(value)) > FILLED_BYTES_MAX:
         raise InvalidArgument("runbook.expression", f"the input of a step can be at most {FILLED_BYTES_MAX} bytes long")
     return value
 
 
-def worded(text: str, variables: Variables) -> str:
+def render_text(text: str, variables: Variables) -> str:
     """Renders a template as text, truncating each value to FILLED_BYTES_MAX characters."""
-    return _render_parts(pieces(text), variables)
+    return _render_parts(split_template(text), variables)
 
 
-def for_people(text: str, variables: Variables) -> str:
+def render_plain_text(text: str, variables: Variables) -> str:
     """Renders a template as plain text. Bold markers are removed, or they would look like part of a value."""
-    parts = pieces(text)
+    parts = split_template(text)
     parts[::2] = _BOLD.sub(lambda match: match[1] or match[2], "\0".join(parts[::2])).split("\0")  # no runbook has NUL
     return _render_parts(parts, variables)
 

@@ -14,13 +14,13 @@ from dwd.base.slo.objectives import Objective, Unit
 from dwd.base.units import first_few
 from dwd.features.context import FeatureContext
 from dwd.features.slo.admission import Admission
-from dwd.features.slo.core.budgets import WINDOWS, BudgetStatus, below_target, unmeasured
+from dwd.features.slo.core.budgets import WINDOWS, BudgetStatus, describe_below_target, describe_unmeasured
 from dwd.features.slo.core.explanation import Consumer, Explanation
 from dwd.features.slo.core.openslo import read_objectives
 from dwd.features.slo.core.periods import Exclusion, Period
 from dwd.features.slo.months import MonthlyReports
 from dwd.features.slo.reader import SloReader
-from dwd.features.slo.rendering import rendered
+from dwd.features.slo.rendering import render_report
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.control.slo_counters.table import VERSION
 from dwd.net.rpc.guard import peer_of
@@ -55,16 +55,16 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
             period, standings, maintenance = report.period, report.standings, report.maintenance
             running = report.running
         else:
-            period, running = reader.rolling(), True
+            period, running = reader.rolling_period(), True
             standings, maintenance = (
-                await reader.standings(reader.catalogue.known(), period),
+                await reader.read_statuses(reader.catalogue.read_local(), period),
                 reader.maintenance(period),
             )
             if blocker := self._admission.blocker(standings):
                 notes.append(f"Rebalancing and risky jobs are waiting for {blocker}.")
-        if remark := below_target(standings):
+        if remark := describe_below_target(standings):
             notes.append(remark)
-        gaps = [gap] if (gap := unmeasured(standings)) else []
+        gaps = [gap] if (gap := describe_unmeasured(standings)) else []
         return pb.SloStatus(
             period=period_message(period),
             objectives=[status_message(status, running=running) for status in standings],
@@ -80,13 +80,15 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
             explanation = next(entry for entry in report.explanations if entry.standing.objective is objective)
             period, maintenance, running = report.period, report.maintenance, report.running
         else:
-            period, running = reader.rolling(), True
-            (standing,) = await reader.standings([_find_objective(request.name, reader.catalogue.known())], period)
+            period, running = reader.rolling_period(), True
+            (standing,) = await reader.read_statuses(
+                [_find_objective(request.name, reader.catalogue.read_local())], period
+            )
             explanation, maintenance = await reader.explain(standing, period), reader.maintenance(period)
         message = explanation_message(explanation, period, running=running)
         message.maintenance.extend(excluded_messages(maintenance))
         message.notes.extend(self._describe_missing_data() if running else ())
-        if remark := below_target([explanation.standing]):
+        if remark := describe_below_target([explanation.standing]):
             message.notes.append(remark)
         return message
 
@@ -95,7 +97,7 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
 
     async def GetSloReport(self, request: pb.GetSloReportRequest, context: Context) -> pb.SloReportFile:
         report = await self._months.report(request.month)
-        content = await asyncio.to_thread(rendered, report, request.format or "markdown")
+        content = await asyncio.to_thread(render_report, report, request.format or "markdown")
         return pb.SloReportFile(month=report.period.name, content=content, final=report.edition > 0)
 
     def _describe_missing_data(self) -> Iterator[str]:
@@ -129,7 +131,7 @@ def objective_message(objective: Objective) -> pb.Objective:
         target=objective.target,
         bound_seconds=objective.bound_seconds,
         source=objective.source,
-        promise=objective.promise,
+        promise=objective.description,
         unit=objective.unit,
     )
 

@@ -34,7 +34,7 @@ class _Cell:
     hit: int = 0
     causes: dict[Dimension, Counter[str]] = field(default_factory=dict)
 
-    def blame(self, dimension: Dimension, names: Mapping[str, int]) -> None:
+    def add_causes(self, dimension: Dimension, names: Mapping[str, int]) -> None:
         known = self.causes.setdefault(dimension, Counter())
         known.update(names)
         if len(known) > CAUSES_KEPT:
@@ -57,9 +57,9 @@ class Batch:
         cell.total += count.total
         cell.bad += count.bad
         if count.bad:
-            cell.blame(Dimension.NODE, {node: count.bad})
-            cell.blame(Dimension.BUCKET, count.buckets)
-            cell.blame(Dimension.CODE, count.codes)
+            cell.add_causes(Dimension.NODE, {node: count.bad})
+            cell.add_causes(Dimension.BUCKET, count.buckets)
+            cell.add_causes(Dimension.CODE, count.codes)
         self.telling = True
 
     def add_time(self, series: str, sample: Sample, seconds: Iterable[int], *, excluded: bool) -> None:
@@ -69,12 +69,12 @@ class Batch:
             cell.seen |= bit
             if sample.codes and not cell.hit & bit:
                 cell.hit |= bit
-                cell.blame(Dimension.NODE, dict.fromkeys(sample.nodes, 1))
-                cell.blame(Dimension.BUCKET, dict.fromkeys(sample.buckets, 1))
-                cell.blame(Dimension.CODE, dict.fromkeys(sample.codes, 1))
+                cell.add_causes(Dimension.NODE, dict.fromkeys(sample.nodes, 1))
+                cell.add_causes(Dimension.BUCKET, dict.fromkeys(sample.buckets, 1))
+                cell.add_causes(Dimension.CODE, dict.fromkeys(sample.codes, 1))
                 self.telling = True
 
-    def burns(self, allowed: Mapping[str, float]) -> bool:
+    def misses_target(self, allowed: Mapping[str, float]) -> bool:
         """Returns whether any series has bad seconds, or more than its `allowed` share of bad requests."""
         return any(
             cell.hit or cell.bad > cell.total * allowed.get(series, 1.0) for (series, _, _), cell in self._cells.items()

@@ -69,7 +69,7 @@ class BudgetStatus:
         )
 
     @property
-    def sustained(self) -> Mapping[str, float]:
+    def sustained_rates(self) -> Mapping[str, float]:
         """For each pair of windows that both have data, the lower of the two burn rates."""
         pairs = {name: pair for name, pair in PAIRS.items() if pair.long in self.burn and pair.short in self.burn}
         return {name: min(self.burn[pair.long], self.burn[pair.short]) for name, pair in pairs.items()}
@@ -77,7 +77,7 @@ class BudgetStatus:
     @property
     def burning(self) -> tuple[str, ...]:
         """The names of the window pairs whose burn rate exceeds their threshold."""
-        return tuple(name for name, rate in self.sustained.items() if rate > PAIRS[name].rate)
+        return tuple(name for name, rate in self.sustained_rates.items() if rate > PAIRS[name].rate)
 
     @property
     def state(self) -> State:
@@ -88,7 +88,7 @@ class BudgetStatus:
         return State.BURNING if self.burning else State.OK
 
 
-def below_target(standings: Iterable[BudgetStatus]) -> str:
+def describe_below_target(standings: Iterable[BudgetStatus]) -> str:
     """Explains why some objectives are below target but still have budget left. Returns "" if there are none."""
     names = [
         status.objective.name
@@ -99,7 +99,7 @@ def below_target(standings: Iterable[BudgetStatus]) -> str:
     return f"Below target so far, but within budget: {first_few(names)}. {why}" if names else ""
 
 
-def unmeasured(standings: Iterable[BudgetStatus]) -> str:
+def describe_unmeasured(standings: Iterable[BudgetStatus]) -> str:
     """Describes how much time has no data, or returns "" if a restart could explain the gap."""
     seconds = max((status.unmeasured_seconds for status in standings), default=0)
     why = "All nodes were down, or their counts were lost. The figures do not include any outage during that time."
@@ -120,12 +120,14 @@ def budget_status(objective: Objective, found: SeriesSums, period: Period, now: 
         return BudgetStatus(objective=objective, counts=counts, burn=burn)
     share = counts.bad / counts.total
     if objective.unit is Unit.DRILLS:
-        return BudgetStatus(objective=objective, counts=counts, budget_left=round(1 - share / objective.allowed, 9))
+        return BudgetStatus(
+            objective=objective, counts=counts, budget_left=round(1 - share / objective.error_budget, 9)
+        )
     measured = counts.total
     if objective.unit is Unit.REQUESTS:
         measured = max(1, min(now, period.end) - max(period.start, found.since))
     # A finished month's budget covers only its measured time, so that the budget and the target agree.
-    budget = objective.allowed * (measured if period.end <= now else period.end - period.start)
+    budget = objective.error_budget * (measured if period.end <= now else period.end - period.start)
     left = round(1 - share * measured / budget, 9)
     return BudgetStatus(objective=objective, counts=counts, budget_left=left, budget_seconds=budget, burn=burn)
 
@@ -144,7 +146,7 @@ def _compute_burn_rates(objective: Objective, recent: Mapping[str, TallySum], si
         if objective.unit is Unit.SECONDS:
             # Nodes report bad seconds at once and good ones hourly, so a short window without data was good.
             if counts.total or recent[_HEARD_WINDOW].total:
-                rates[name] = counts.bad / length / objective.allowed
+                rates[name] = counts.bad / length / objective.error_budget
         elif counts.total:
-            rates[name] = counts.bad / counts.total * min(1, max(1, now - since) / length) / objective.allowed
+            rates[name] = counts.bad / counts.total * min(1, max(1, now - since) / length) / objective.error_budget
     return rates

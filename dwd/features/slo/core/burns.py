@@ -39,14 +39,14 @@ def spans_of(since: int, now: int, skipped: int = 0) -> tuple[TallySpan, TallySp
     return before, TallySpan(width=MINUTE, start=recent, end=max(now, recent) + MINUTE)
 
 
-def breach(burns: Iterable[Burn]) -> str:
+def describe_breach(burns: Iterable[Burn]) -> str:
     """Returns the reason to stop the upgrade or drill, or "" if there is none."""
     for burn in burns:
         objective, before, since = burn.objective, burn.before, burn.since
         if since.bad < BAD_MIN or (objective.indicator is Indicator.LATENCY and before.total < BEFORE_MIN):
             continue
         share = since.bad / since.total
-        if share > max(FAST.rate * objective.allowed, WORSE * before.bad / max(1, before.total)):
+        if share > max(FAST.rate * objective.error_budget, WORSE * before.bad / max(1, before.total)):
             return (
                 f"objective {objective.name} is burning its error budget: {since.bad:,} of {since.total:,} "
                 "requests missed it"

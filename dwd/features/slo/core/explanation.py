@@ -62,7 +62,7 @@ class Explanation:
         return min(1.0, bad / max(1, self.standing.counts.bad))
 
 
-def explained(standing: BudgetStatus, found: TallyRowsAnswer, period: Period, now: int) -> Explanation:
+def explain_budget(standing: BudgetStatus, found: TallyRowsAnswer, period: Period, now: int) -> Explanation:
     """Returns the explanation, whose episodes have no events yet."""
     bad = sum(row.bad for row in found.rows)
 
@@ -105,7 +105,7 @@ def _find_episodes(objective: Objective, rows: Sequence[TallyRow]) -> list[Episo
     """
     episodes: list[Episode] = []
     for row in rows:
-        if row.bad <= (row.total * objective.allowed if objective.unit is Unit.REQUESTS else 0):
+        if row.bad <= (row.total * objective.error_budget if objective.unit is Unit.REQUESTS else 0):
             continue
         if episodes and row.first_bad - episodes[-1].end < QUARTER:
             episodes[-1] = replace(episodes[-1], end=row.last_bad + MINUTE, bad=episodes[-1].bad + row.bad)

@@ -46,8 +46,8 @@ def read_objectives(source: str) -> tuple[Objective, ...]:
     for document in documents:
         if document.node.value == "":
             continue
-        document.need("apiVersion").one_of(["openslo/v1"])
-        if document.need("kind").one_of(["SLO", "Service"]) == "SLO":
+        document.require("apiVersion").one_of(["openslo/v1"])
+        if document.require("kind").one_of(["SLO", "Service"]) == "SLO":
             objective = _parse_objective(document)
             if objective.name in objectives:
                 document.refuse(f"repeats the name {objective.name}")
@@ -81,10 +81,10 @@ class _Part:
             entries[key] = _Part(value, key)
         return entries
 
-    def need(self, key: str) -> _Part:
+    def require(self, key: str) -> _Part:
         return self.fields().get(key) or self.refuse(f"is missing {key}")
 
-    def only(self) -> _Part:
+    def single_item(self) -> _Part:
         if self.node.id != "sequence" or len(self.node.value) != 1:
             self.refuse("must be a list with exactly one element")
         return _Part(self.node.value[0], self.key)
@@ -96,7 +96,7 @@ class _Part:
         allowed = list(words)
         return self.text() if self.text() in allowed else self.refuse(f"must be {' or '.join(allowed)}")
 
-    def like(self, pattern: re.Pattern[str], what: str) -> str:
+    def require_match(self, pattern: re.Pattern[str], what: str) -> str:
         return self.text() if pattern.fullmatch(self.text()) else self.refuse(f"must be {what}")
 
     def number(self, least: float, most: float) -> float:
@@ -108,16 +108,16 @@ class _Part:
 
 
 def _parse_objective(document: _Part) -> Objective:
-    spec = document.need("spec")
+    spec = document.require("spec")
     _check_accounting(spec)
-    metric = spec.need("indicator").need("spec")
+    metric = spec.require("indicator").require("spec")
     bounded = "thresholdMetric" in metric.fields(("description", "thresholdMetric", "ratioMetric"))
-    source = (metric.need("thresholdMetric") if bounded else metric.need("ratioMetric").need("raw")).need(
+    source = (metric.require("thresholdMetric") if bounded else metric.require("ratioMetric").require("raw")).require(
         "metricSource"
     )
-    source.need("type").one_of(["dwd"])
-    measured = source.need("spec")
-    indicator = Indicator(measured.need("indicator").one_of(Indicator))
+    source.require("type").one_of(["dwd"])
+    measured = source.require("spec")
+    indicator = Indicator(measured.require("indicator").one_of(Indicator))
     timed = indicator in {Indicator.LATENCY, Indicator.REPLICATION_LAG}
     if indicator.unit is not Unit.DRILLS and bounded != timed:
         metric.refuse(f"of {indicator} must be a {'thresholdMetric' if timed else 'ratioMetric'}")
@@ -127,13 +127,15 @@ def _parse_objective(document: _Part) -> Objective:
         *["class"] * (indicator is Indicator.LATENCY),
     ]
     bucket = measured.fields(keys).get("bucket")
-    target, bound = _parse_target(spec.need("objectives").only(), bounded=bounded)
+    target, bound = _parse_target(spec.require("objectives").single_item(), bounded=bounded)
     return Objective(
-        name=document.need("metadata").need("name").like(_NAME, "up to 63 lowercase letters, digits and dashes"),
+        name=document.require("metadata")
+        .require("name")
+        .require_match(_NAME, "up to 63 lowercase letters, digits and dashes"),
         indicator=indicator,
         target=target,
-        bucket=bucket.like(_BUCKET, "a valid bucket name") if bucket else "",
-        request_class=RequestClass(measured.need("class").one_of(RequestClass)) if "class" in keys else None,
+        bucket=bucket.require_match(_BUCKET, "a valid bucket name") if bucket else "",
+        request_class=RequestClass(measured.require("class").one_of(RequestClass)) if "class" in keys else None,
         bound_seconds=bound,
     )
 
@@ -147,10 +149,10 @@ def _check_accounting(spec: _Part) -> None:
     if "budgetingMethod" in given:
         given["budgetingMethod"].one_of(["Occurrences"])
     if "timeWindow" in given:
-        window = given["timeWindow"].only()
+        window = given["timeWindow"].single_item()
         window.fields(("duration", "isRolling"))
-        window.need("duration").one_of(["30d"])
-        window.need("isRolling").one_of(["true"])
+        window.require("duration").one_of(["30d"])
+        window.require("isRolling").one_of(["true"])
 
 
 def _parse_target(aim: _Part, *, bounded: bool) -> tuple[float, float]:
@@ -164,8 +166,8 @@ def _parse_target(aim: _Part, *, bounded: bool) -> tuple[float, float]:
         target = round(given["targetPercent"].number(TARGET_MIN * 100, TARGET_MAX * 100) / 100, 12)
     if not bounded:
         return target, 0.0
-    aim.need("op").one_of(["lte"])
-    return target, aim.need("value").number(BOUND_SECONDS_MIN, BOUND_SECONDS_MAX)
+    aim.require("op").one_of(["lte"])
+    return target, aim.require("value").number(BOUND_SECONDS_MIN, BOUND_SECONDS_MAX)
 
 
 def _build_error(line: int, message: str) -> InvalidArgument:

@@ -27,11 +27,11 @@ class Period:
 
     def day_starts(self) -> list[int]:
         """Returns the start of the period, and every midnight in it."""
-        first = self.local(self.start).date()
+        first = self.local_time(self.start).date()
         days = (first + timedelta(days=n) for n in range(1, (self.end - self.start) // DAY_SECONDS + 3))
         return [self.start, *(at for day in days if self.start < (at := _compute_midnight(day, self.zone)) < self.end)]
 
-    def local(self, at: int) -> datetime:
+    def local_time(self, at: int) -> datetime:
         return datetime.fromtimestamp(at, _load_zone(self.zone))
 
 
@@ -44,7 +44,7 @@ class Exclusion:
     why: str
 
 
-def rolling(now: int, zone: str) -> Period:
+def rolling_period(now: int, zone: str) -> Period:
     """Returns the 30 days that end with the present quarter of an hour."""
     end = (now // QUARTER + 1) * QUARTER
     return Period(name=ROLLING, start=end - ROLLING_SECONDS, end=end, zone=zone)
@@ -55,7 +55,7 @@ def calendar_month(month: str, zone: str, *, start: int | None = None) -> Period
 
     `start` is the end of the previous month's report, so a time zone change neither loses nor repeats an hour.
     """
-    first, end = (_compute_midnight(date.fromisoformat(f"{name}-01"), zone) for name in (month, shifted(month, 1)))
+    first, end = (_compute_midnight(date.fromisoformat(f"{name}-01"), zone) for name in (month, add_months(month, 1)))
     return Period(name=month, start=first if start is None else start, end=end, zone=zone)
 
 
@@ -63,10 +63,10 @@ def month_at(now: int, zone: str) -> str:
     return f"{datetime.fromtimestamp(now, _load_zone(zone)):%Y-%m}"
 
 
-def month_named(text: str, now: int, zone: str) -> str:
+def parse_month(text: str, now: int, zone: str) -> str:
     """Reads "2026-11", "this" or "last". Raises InvalidArgument."""
     if text in {"this", "last"}:
-        return shifted(month_at(now, zone), 0 if text == "this" else -1)
+        return add_months(month_at(now, zone), 0 if text == "this" else -1)
     if _MONTH.fullmatch(text) is None:
         raise InvalidArgument(
             "slo.month", f"{text[:20]!r} is not a valid month", hint="specify a month such as 2026-11, `this` or `last`"
@@ -74,7 +74,7 @@ def month_named(text: str, now: int, zone: str) -> str:
     return text
 
 
-def shifted(month: str, months: int) -> str:
+def add_months(month: str, months: int) -> str:
     year, index = divmod(int(month[:4]) * 12 + int(month[5:]) - 1 + months, 12)
     return f"{year:04}-{index + 1:02}"
 

@@ -34,13 +34,13 @@ class Report:
     @property
     def verdict(self) -> str:
         verdicts = set(map(verdict_of, self.standings))
-        return self.worded(MISSED if MISSED in verdicts else MET if MET in verdicts else NO_DATA)
+        return self.format_verdict(MISSED if MISSED in verdicts else MET if MET in verdicts else NO_DATA)
 
     @property
     def running(self) -> bool:
         return self.made < self.period.end
 
-    def worded(self, verdict: str) -> str:
+    def format_verdict(self, verdict: str) -> str:
         return IN_BUDGET if verdict == MET and self.running else verdict
 
     @property

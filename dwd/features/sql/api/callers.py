@@ -6,7 +6,7 @@ from dwd.api.admin.context import OPERATOR
 from dwd.base.errors import PermissionDenied, Unauthenticated
 from dwd.features.context import FeatureContext
 from dwd.features.sql.ports import Requester
-from dwd.net.middleware.current import served
+from dwd.net.middleware.current import get_current_request
 from dwd.net.pki.peers import Peer
 
 
@@ -27,4 +27,4 @@ def operator_requester(context: FeatureContext, peer: Peer) -> Requester:
             message = f"{peer} has expired, or its role has changed"
             raise Unauthenticated("operator.changed", message, hint="send the query again")
 
-    return Requester(request=served(), caller=OPERATOR, role=role, confirm=confirm)
+    return Requester(request=get_current_request(), caller=OPERATOR, role=role, confirm=confirm)

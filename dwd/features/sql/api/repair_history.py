@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterable
 
-from dwd.api.admin.rpc.healing import call_quickly, repairs_here, wanted_repairs
+from dwd.api.admin.rpc.healing import call_with_peer_timeout, list_local_repairs, wanted_repairs
 from dwd.base.errors import DwError
 from dwd.base.ids import NodeId
 from dwd.blocks.healing.repair_log import LIMIT_MAX, RepairState
 from dwd.features.context import FeatureContext
-from dwd.features.sql.core.errors import silent
+from dwd.features.sql.core.errors import unreachable_nodes_error
 from dwd.features.sql.core.pages import Row
-from dwd.features.sql.core.ranges import holds
+from dwd.features.sql.core.ranges import ranges_contain
 from dwd.features.sql.core.scans import Scan
-from dwd.objects.context import upgrade_under_way
+from dwd.objects.context import upgrade_pending_error
 from dwd.pb.admin.v1 import heal_pb2 as pb
 from dwd.pb.admin.v1 import heal_pb2_grpc
 
@@ -27,13 +27,13 @@ async def repair_rows(context: FeatureContext, scan: Scan) -> AsyncGenerator[Ite
     state = scan.only("state") if scan.only("state") in {known.value for known in RepairState} else ""
     for node in context.meta.view.topology().nodes:
         request = pb.ListRepairsRequest(local=True, state=state, bucket=scan.only("bucket"), limit=LIMIT_MAX)
-        request.before_ms = until if holds(nodes, node.name) else since
+        request.before_ms = until if ranges_contain(nodes, node.name) else since
         while since < request.before_ms:
             repairs = (await _fetch_repairs(context, node.node, node.name, request)).repairs
             # A full page may end among the repairs of one millisecond, so the next page has all of those.
             edge = repairs[-1].at_ms + 1 if len(repairs) == LIMIT_MAX else since
             if edge >= request.before_ms:  # a daemon of an earlier release gives its first page again and again
-                raise upgrade_under_way()
+                raise upgrade_pending_error()
             yield [_to_row(repair, node.name) for repair in repairs if edge <= repair.at_ms < request.before_ms]
             request.before_ms = edge
 
@@ -42,13 +42,13 @@ async def _fetch_repairs(
     context: FeatureContext, node: NodeId, name: str, request: pb.ListRepairsRequest
 ) -> pb.ListRepairsReply:
     if node == context.node:
-        return await repairs_here(context, wanted_repairs(request))
+        return await list_local_repairs(context, wanted_repairs(request))
     try:
-        reply: pb.ListRepairsReply = await call_quickly(
+        reply: pb.ListRepairsReply = await call_with_peer_timeout(
             heal_pb2_grpc.HealingStub(context.channels.to(node)).ListRepairs, request
         )
     except DwError as error:
-        raise silent([name]) from error
+        raise unreachable_nodes_error([name]) from error
     return reply
 
 

@@ -10,7 +10,7 @@ from typing import Any
 import grpc
 
 from dwd.api.admin.context import PEER_SECONDS
-from dwd.api.admin.filters import caller_filter
+from dwd.api.admin.filters import parse_caller_filter
 from dwd.api.admin.scopes import scope_of
 from dwd.api.plugins.access import RUNNING
 from dwd.base.errors import DwError, NotFound, Unavailable, VersionRefused
@@ -42,7 +42,7 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
 
     async def RunQuery(self, request: pb.RunQueryRequest, context: Context) -> AsyncGenerator[pb.RunQueryReply, None]:
         requester = operator_requester(self._context, peer_of(context))
-        replies = self._queries.messages(
+        replies = self._queries.stream_messages(
             requester, statement_of(request), lambda part: replies_of(part, requester.request.id)
         )
         async with aclosing(replies):
@@ -51,11 +51,11 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
 
     async def ListQueries(self, request: pb.ListQueriesRequest, context: Context) -> pb.ListQueriesReply:
         peer, limit = peer_of(context), min(request.limit or LISTED_DEFAULT, HISTORY_MAX)
-        own, request.user = self._get_user_restriction(peer, SEE_ALL), caller_filter(request.user)
+        own, request.user = self._get_user_restriction(peer, SEE_ALL), parse_caller_filter(request.user)
         if own and request.user not in {"", own}:
             return pb.ListQueriesReply()
         request.user = request.user or own
-        entries = self._queries.history if request.ended else self._queries.under_way()
+        entries = self._queries.history if request.ended else self._queries.list_open()
         wanted = [
             entry
             for entry in entries

@@ -10,7 +10,7 @@ from dwd.base.limits import CHUNK_BYTES
 from dwd.features.sql.core.answers import Batch, Column, Head, Part, Progress, Summary
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import Encoding, Mode, Statement, Value
-from dwd.features.sql.core.typed_values import LIST, typed_value
+from dwd.features.sql.core.typed_values import LIST, parse_typed_value
 from dwd.pb.admin.v1 import sql_pb2 as pb
 
 VALUES_MAX = 10_000
@@ -67,8 +67,8 @@ def replies_of(part: Part, query: str) -> Iterator[pb.RunQueryReply]:
 
 def _parse_value(name: str, value: pb.SqlValue) -> Value:
     if value.type == LIST:
-        return tuple(typed_value(name, item.type or "text", item.value) for item in value.items)
-    return typed_value(name, value.type or "text", value.value)
+        return tuple(parse_typed_value(name, item.type or "text", item.value) for item in value.items)
+    return parse_typed_value(name, value.type or "text", value.value)
 
 
 def _encode_columns(columns: Iterable[Column]) -> list[pb.SqlColumn]:

@@ -34,7 +34,7 @@ class SqlViewsServicer(sql_views_pb2_grpc.SqlViewsServicer):
         view = new_view(
             request.name, request.pattern, request.format, request.comment, taken=taken, options=request.options
         )
-        if self._views.tells_columns(view):
+        if self._views.may_show_columns(view):
             view = replace(view, columns=await self._infer_columns(requester, view))
         stored = await self._views.create(view, replacing=request.replace, by=requester.request.who)
         return _to_message(stored, stored.view.columns)
@@ -44,7 +44,7 @@ class SqlViewsServicer(sql_views_pb2_grpc.SqlViewsServicer):
 
     async def GetView(self, request: pb.GetViewRequest, context: Context) -> pb.SqlView:
         requester, stored = operator_requester(self._context, peer_of(context)), await self._views.find(request.name)
-        return _to_message(stored, (await self._views.as_seen(requester, stored.view)).columns)
+        return _to_message(stored, (await self._views.redact_columns(requester, stored.view)).columns)
 
     async def DropView(self, request: pb.DropViewRequest, context: Context) -> pb.DropViewReply:
         await self._views.drop(request.name, by=str(peer_of(context)))

@@ -25,7 +25,7 @@ _MARKS = {"\ufeff".encode(name): name for name in ("utf-8", "utf-32-le", "utf-32
 _ZERO_BYTES = {"utf-16-le": re.compile(rb"(?:[^\0]\0){2}"), "utf-16-be": re.compile(rb"(?:\0[^\0]){2}")}
 
 
-def codec_named(name: str) -> str | None:
+def find_codec(name: str) -> str | None:
     """Returns Python's name of a supported encoding."""
     try:
         canonical = codecs.lookup(name).name
@@ -36,7 +36,7 @@ def codec_named(name: str) -> str | None:
     return canonical if canonical in _DECODERS else None
 
 
-def decoded(chunks: Iterator[bytes], path: str, encoding: str, *, lenient: bool) -> Iterator[bytes]:
+def decode_to_utf8(chunks: Iterator[bytes], path: str, encoding: str, *, lenient: bool) -> Iterator[bytes]:
     """Yields the text without its byte order mark. Raises sql.invalid_file.
 
     DuckDB validates UTF-8 itself. So only a UTF-8 file's first chunk is checked here, and none with `lenient`.

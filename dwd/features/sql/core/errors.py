@@ -147,7 +147,7 @@ _STATE_OF_KIND: dict[type, str] = {
 }
 
 
-def stopping() -> DwError:
+def shutting_down_error() -> DwError:
     return Failure.STOPPING.error("this node is shutting down")
 
 
@@ -182,7 +182,7 @@ def stale_table(table: str, verb: str) -> Unavailable:
     return Unavailable("sql.stale_table", message, hint=f"run `{verb}` to see this node's data and its age")
 
 
-def silent(nodes: Sequence[str]) -> Unavailable:
+def unreachable_nodes_error(nodes: Sequence[str]) -> Unavailable:
     """Returns the error for rows on unreachable nodes. A partial result would be mistaken for a complete one."""
     hint = f"start those nodes, or exclude their rows: add node <> '{nodes[0]}'"
     return Unavailable("sql.node_silent", f"some rows are stored on unreachable nodes: {first_few(nodes)}", hint=hint)

@@ -23,7 +23,7 @@ _SUFFIXES = {
 }
 
 
-def format_named(name: str) -> Format | None:
+def parse_format(name: str) -> Format | None:
     """Returns the format with this case-insensitive name, or None."""
     return next((form for form in Format if form == name.lower()), None)
 

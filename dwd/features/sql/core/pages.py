@@ -39,18 +39,18 @@ def split_page(page: bytes) -> tuple[int, list[bytes]]:
     return rows, columns
 
 
-def page_of(rows: Iterable[Row], columns: Sequence[str]) -> Work[bytes]:
+def encode_page(rows: Iterable[Row], columns: Sequence[str]) -> Work[bytes]:
     """Encodes the given columns as a page, or returns b"" if there are no rows. Missing values become NULL."""
     cells: list[bytes] = []
     for row in rows:
-        cells += [cell(row.get(column)) for column in columns]
+        cells += [encode_cell(row.get(column)) for column in columns]
         if len(cells) % CELLS_A_PIECE < len(columns):
             yield
     width = len(columns)
     return join_page(len(cells) // width, (BETWEEN.join(cells[i::width]) for i in range(width))) if cells else b""
 
 
-def cell(value: Cell) -> bytes:
+def encode_cell(value: Cell) -> bytes:
     match value:
         case None:
             return NULL
@@ -61,6 +61,6 @@ def cell(value: Cell) -> bytes:
         case int() | float():
             return repr(value).encode()
         case tuple():
-            return b"".join(ITEM + cell(item) for item in value)
+            return b"".join(ITEM + encode_cell(item) for item in value)
         case _:
-            return cell(tuple(chain.from_iterable(value.items())))
+            return encode_cell(tuple(chain.from_iterable(value.items())))

@@ -45,7 +45,7 @@ class Penalties:
     def __len__(self) -> int:
         return len(self._scores)
 
-    def fail(self, user: str, address: str, now: float, *, allowed: int, weight: int = 1) -> None:
+    def record_failure(self, user: str, address: str, now: float, *, allowed: int, weight: int = 1) -> None:
         """Counts a query that failed through its caller's fault."""
         for name, free in _list_score_limits(user, address, allowed):
             score = self._scores.pop(name, None) or _Score(zero_at=now, started_at=now)

@@ -41,7 +41,7 @@ def point(value: bytes) -> Range:
     return Range(value, value + b"\0")
 
 
-def beginning(prefix: bytes) -> Range:
+def prefix_range(prefix: bytes) -> Range:
     return Range(prefix, successor(prefix))
 
 
@@ -55,7 +55,7 @@ def time_of(value: bytes) -> int:
     return min(int.from_bytes(value[:8].ljust(8, b"\0")), UNIX_MS_MAX)
 
 
-def united(ranges: Iterable[Range]) -> Ranges:
+def merge_ranges(ranges: Iterable[Range]) -> Ranges:
     merged: list[Range] = []
     for first, end in sorted(span for span in ranges if span.first < span.end):
         if merged and first <= merged[-1].end:
@@ -66,14 +66,14 @@ def united(ranges: Iterable[Range]) -> Ranges:
 
 
 def complement(ranges: Ranges) -> Ranges:
-    return united(map(Range, (b"", *(span.end for span in ranges)), (*(span.first for span in ranges), LAST)))
+    return merge_ranges(map(Range, (b"", *(span.end for span in ranges)), (*(span.first for span in ranges), LAST)))
 
 
-def common(left: Ranges, right: Ranges) -> Ranges:
-    return complement(united((*complement(left), *complement(right))))
+def intersect_ranges(left: Ranges, right: Ranges) -> Ranges:
+    return complement(merge_ranges((*complement(left), *complement(right))))
 
 
-def holds(ranges: Ranges, text: str) -> bool:
+def ranges_contain(ranges: Ranges, text: str) -> bool:
     value = text.encode()
     index = bisect_right(ranges, (value, LAST))
     return index > 0 and value < ranges[index - 1].end

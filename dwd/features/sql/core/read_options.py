@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from dwd.base.frozen import frozen
-from dwd.features.sql.core.decoding import codec_named
+from dwd.features.sql.core.decoding import find_codec
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.formats import Format
 from dwd.features.sql.core.statements import Value
@@ -58,7 +58,7 @@ _ROWS = _Kind(
 )
 _CHARACTER = _Kind("one ASCII character, or '' for none", _short_text(1))
 _DELIMITER = _Kind("at most four bytes, such as ';'", _short_text(4))
-_ENCODING = _Kind("an encoding such as 'utf-8', 'utf-16' or 'windows-1252'", lambda value: codec_named(str(value)))
+_ENCODING = _Kind("an encoding such as 'utf-8', 'utf-16' or 'windows-1252'", lambda value: find_codec(str(value)))
 _COMPRESSION = _Kind(
     "'auto', 'none', 'gzip' or 'zstd'",
     _one_of("auto", "auto_detect", "infer", "none", "uncompressed", "", "gzip", "zstd"),

@@ -15,7 +15,7 @@ from dwd.base.limits import KEY_BYTES_MAX
 from dwd.features.sql.core.catalogue import Table
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.pages import Row
-from dwd.features.sql.core.ranges import ALL, Range, Ranges, time_of, united
+from dwd.features.sql.core.ranges import ALL, Range, Ranges, merge_ranges, time_of
 
 CASES_MAX = 16
 RANGES_MAX = 512
@@ -56,7 +56,7 @@ class Scan:
 
 
 def ranges_of(cases: Iterable[Case], column: str) -> Ranges:
-    return united(span for case in cases for span in case.get(column, ALL))
+    return merge_ranges(span for case in cases for span in case.get(column, ALL))
 
 
 def count_ranges(cases: Filter) -> int:
@@ -101,7 +101,7 @@ def decode_scan(request: bytes, tables: Iterable[Table]) -> Scan:
             and all(map(may_be_bucket, named))
         ):
             parsed = tuple(
-                {column: united(map(_decode_range, ranges)) for column, ranges in case.items()} for case in cases
+                {column: merge_ranges(map(_decode_range, ranges)) for column, ranges in case.items()} for case in cases
             )
             return Scan(table=name, columns=tuple(columns), filter=parsed, named=tuple(named), distinct=bool(distinct))
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError):

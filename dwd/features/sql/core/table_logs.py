@@ -24,18 +24,18 @@ class TableLogs:
         self._searched: set[str] = set()
         self._log_folders: set[str] = set()
 
-    def see(self, key: str) -> None:
+    def observe_key(self, key: str) -> None:
         for log, kind in LOG_PREFIXES.items():
             offset = f"/{key}".find(f"/{log}")
             if offset >= 0 and (kind != "Iceberg" or key.endswith(".avro")):
                 self._tables[key[:offset]] = log
 
-    def see_folder(self, folder: str) -> None:
+    def observe_folder(self, folder: str) -> None:
         """Records a listing's common prefix if it may be a log folder, since the listing omits the keys below it."""
         if f"/{folder}".endswith(_LOG_FOLDERS):
             self._log_folders.add(folder)
 
-    def to_search(self, prefix: str) -> list[str]:
+    def take_unsearched_prefixes(self, prefix: str) -> list[str]:
         """Returns the possible log prefixes that a listing of `prefix` does not cover. Each is returned only once."""
         folders = [folder for folder in list(_walk_parents(prefix))[:DEPTH_MAX] if folder not in self._searched]
         self._searched.update(folders)

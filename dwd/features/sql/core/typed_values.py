@@ -8,9 +8,9 @@ import math
 from collections.abc import Callable, Mapping
 from decimal import Decimal
 
-from dwd.base.choices import spelled_as
+from dwd.base.choices import match_spelling
 from dwd.base.errors import InvalidArgument
-from dwd.base.quantities import in_unit
+from dwd.base.quantities import convert_to_unit
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import Value
 
@@ -25,7 +25,7 @@ def _check_length(text: str) -> str:
     return text
 
 
-def float_of(text: str) -> float:
+def parse_float(text: str) -> float:
     """Parses a float. Raises ValueError if it is invalid, or so large that `float` would return infinity."""
     number = float(text)
     if math.isinf(number) and "inf" not in text.lower():
@@ -41,15 +41,15 @@ def _parse_decimal(text: str) -> Decimal:
 
 
 def _parse_interval(text: str) -> dt.timedelta:
-    return dt.timedelta(seconds=float(in_unit(_check_length(text), "seconds")))
+    return dt.timedelta(seconds=float(convert_to_unit(_check_length(text), "seconds")))
 
 
 _TYPES: Mapping[str, tuple[Callable[[str], Value], str]] = {
     "text": (str, "anything"),
     "int": (lambda text: int(_check_length(text)), "42"),
-    "float": (lambda text: float_of(_check_length(text)), "2.5e3"),
+    "float": (lambda text: parse_float(_check_length(text)), "2.5e3"),
     "decimal": (_parse_decimal, "19.99"),
-    "bool": (lambda text: _BOOLEANS[spelled_as(text, _BOOLEANS)], "true or false"),
+    "bool": (lambda text: _BOOLEANS[match_spelling(text, _BOOLEANS)], "true or false"),
     "date": (dt.date.fromisoformat, "2026-03-01"),
     "time": (dt.time.fromisoformat, "22:15:00"),
     "timestamp": (dt.datetime.fromisoformat, "2026-03-01T22:15:00Z"),
@@ -61,7 +61,7 @@ _TYPES: Mapping[str, tuple[Callable[[str], Value], str]] = {
 TYPES = tuple(_TYPES)
 
 
-def typed_value(name: str, kind: str, text: str) -> Value:
+def parse_typed_value(name: str, kind: str, text: str) -> Value:
     """Parses `text` as the type `kind`.
 
     Raises InvalidArgument sql.invalid_parameter, which names the parameter but never shows its value.

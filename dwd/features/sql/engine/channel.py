@@ -45,11 +45,11 @@ class Channel:
         return has_hung_up(self._socket)
 
     @property
-    def silent(self) -> bool:
+    def is_idle(self) -> bool:
         """Returns whether the other end is open and there is nothing to read."""
         return not _has_event(self._socket, select.POLLIN)
 
-    async def readable(self) -> None:
+    async def wait_readable(self) -> None:
         """Waits for data or a hangup. It consumes nothing, so it is safe to cancel."""
         loop, descriptor, ready = asyncio.get_running_loop(), self._socket.fileno(), asyncio.Event()
         loop.add_reader(descriptor, ready.set)
@@ -63,7 +63,7 @@ class Channel:
         await asyncio.sleep(0)  # a worker that never pauses must not keep the event loop
         kind, number, length = HEADER.unpack(await self._read_exactly(HEADER.size))
         if length > sizes.get(kind, -1):
-            raise broke_protocol()
+            raise protocol_violation()
         return Frame(Kind(kind), number, await self._read_exactly(length))
 
     async def send(self, kind: Kind, payload: Buffer = b"", number: int = 0) -> None:
@@ -116,21 +116,21 @@ def _has_event(end: socket.socket, event: int) -> bool:
     return bool(poll.poll(0))
 
 
-def message(shape: type[V], payload: bytes) -> V:
+def decode_message(shape: type[V], payload: bytes) -> V:
     """Decodes a worker's JSON payload as the type `shape`. Raises a DwError if it is invalid."""
     try:
         return from_json(shape, payload)
     except Corrupt:
-        raise broke_protocol() from None
+        raise protocol_violation() from None
 
 
-def text(payload: bytes) -> str:
+def decode_text(payload: bytes) -> str:
     """Decodes a worker's UTF-8 payload. Raises a DwError if it is invalid."""
     try:
         return payload.decode()
     except UnicodeDecodeError:
-        raise broke_protocol() from None
+        raise protocol_violation() from None
 
 
-def broke_protocol() -> DwError:
+def protocol_violation() -> DwError:
     return Failure.WORKER_LOST.error("the query process violated the protocol and was terminated")

@@ -32,7 +32,7 @@ from dwd.features.sql.core.frames import (
     Ready,
     WorkerTask,
 )
-from dwd.features.sql.engine.channel import Frame, HungUp, broke_protocol, message, text
+from dwd.features.sql.engine.channel import Frame, HungUp, decode_message, decode_text, protocol_violation
 from dwd.features.sql.engine.source_server import SourceServer
 from dwd.features.sql.engine.template import Worker
 from dwd.runtime.processes import anonymous_bytes
@@ -108,21 +108,21 @@ class Execution:
             await self._source_server.close()
 
     async def _run_protocol(self, check_findings: Judge) -> None:
-        await self._worker.line.readable()
+        await self._worker.line.wait_readable()
         if self._ended:
             return
         self.engaged = True
-        self.ready = message(Ready, (await self._receive_frame(Kind.READY)).payload)
+        self.ready = decode_message(Ready, (await self._receive_frame(Kind.READY)).payload)
         if self._order.limits.sandbox_required and _HIDE_FILES.isdisjoint(self.ready.protections):
             raise Failure.NO_SANDBOX.error(
                 "this node cannot run queries because it cannot isolate them from its own files"
             )
         self._idle_bytes = anonymous_bytes(self.ready.process)
         await self._worker.line.send(Kind.ORDER, pickle.dumps(self._order))
-        check_findings(message(Findings, (await self._receive_frame(Kind.FINDINGS)).payload).findings)
+        check_findings(decode_message(Findings, (await self._receive_frame(Kind.FINDINGS)).payload).findings)
         for lane in self._worker.lanes:
             _ = self._tasks.spawn(self._source_server.serve(lane), name="lane")
-        self._parts.put_nowait(message(Head, (await self._receive_frame(Kind.HEAD)).payload))
+        self._parts.put_nowait(decode_message(Head, (await self._receive_frame(Kind.HEAD)).payload))
         rows, rows_max = 0, self.limits.rows
         while (frame := await self._receive_frame(Kind.BATCH, Kind.DONE)).kind is Kind.BATCH:
             rows += frame.number
@@ -136,7 +136,7 @@ class Execution:
                 rows=rows,
                 scanned_bytes=self._source_server.scanned_bytes,
                 seconds=seconds,
-                plan=text(frame.payload),
+                plan=decode_text(frame.payload),
                 notices=tuple(self._notices),
             )
         )
@@ -149,11 +149,11 @@ class Execution:
                 if frame.kind is Kind.FRACTION:
                     self._fraction = min(frame.number / FRACTION_WHOLE, 1.0)
                 elif len(self._notices) < NOTICES_MAX:
-                    self._notices.append(text(frame.payload))
+                    self._notices.append(decode_text(frame.payload))
         except HungUp:
-            raise (self._report_worker_lost() if self.ready else not_started()) from None
+            raise (self._report_worker_lost() if self.ready else worker_start_error()) from None
         if frame.kind is Kind.FAILED:
-            raise _decode_error(message(Failed, frame.payload))
+            raise _decode_error(decode_message(Failed, frame.payload))
         return frame
 
     def _report_worker_lost(self) -> DwError:
@@ -177,7 +177,7 @@ class Execution:
             await asyncio.sleep(LOOK_SECONDS)
 
 
-def not_started() -> DwError:
+def worker_start_error() -> DwError:
     return Failure.WORKER_LOST.error(
         "this node cannot start a process for the query",
         hint="try another node; see this node's log for the cause, and restart the node if it was upgraded",
@@ -187,7 +187,7 @@ def not_started() -> DwError:
 def _decode_error(failed: Failed) -> DwError:
     kind = KINDS.get(failed.kind)
     if kind is None or failed.code not in CODES:
-        return broke_protocol()
+        return protocol_violation()
     fields = {name: failed.fields[name] for name in _FIELDS if name in failed.fields}
     error = kind(failed.code, failed.message, hint=failed.hint, **fields)
     if failed.origin:

@@ -20,10 +20,10 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.units import GIB
 from dwd.features.sql.core.answers import Part
-from dwd.features.sql.core.errors import stopping
+from dwd.features.sql.core.errors import shutting_down_error
 from dwd.features.sql.core.frames import Protection, WorkerTask
 from dwd.features.sql.core.statements import Limits, Statement
-from dwd.features.sql.engine.execution import Execution, Judge, not_started
+from dwd.features.sql.engine.execution import Execution, Judge, worker_start_error
 from dwd.features.sql.engine.source_server import SourceServer
 from dwd.features.sql.engine.template import Template, Worker
 from dwd.features.sql.ports import Sources
@@ -97,7 +97,7 @@ class WorkerPool:
         """Ends all queries and all processes."""
         self._closed = True
         for run in self._runs:
-            run.end(stopping())
+            run.end(shutting_down_error())
         self._retire()
         if self._retiring:
             await asyncio.wait(self._retiring)
@@ -113,11 +113,11 @@ class WorkerPool:
 
     def _take(self) -> tuple[Template, Worker]:
         if self._closed:
-            raise stopping()
+            raise shutting_down_error()
         if self._idle is not None:
             self._idle.cancel()
         now = self._clock.monotonic()
-        hangs = any(spare.line.silent and now - spare.ordered_at >= START_SECONDS for spare in self._spares)
+        hangs = any(spare.line.is_idle and now - spare.ordered_at >= START_SECONDS for spare in self._spares)
         if hangs:
             _log.warning("replacing the unresponsive process that forks query processes")
         if self._template is not None and (hangs or not self._template.alive):
@@ -129,7 +129,7 @@ class WorkerPool:
             worker = self._spares.popleft() if self._spares else template.fork(now)
         except OSError as error:
             _log.error("cannot start a query process", reason=error.strerror)
-            raise not_started() from None
+            raise worker_start_error() from None
         self._fork_spare(template, below=1)
         return template, worker
 

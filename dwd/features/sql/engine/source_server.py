@@ -10,7 +10,7 @@ from dwd.base.json_form import to_json
 from dwd.base.units import format_bytes
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.frames import LANE_BYTES_MAX, RANGE, RANGE_BYTES_MAX, Found, Kind
-from dwd.features.sql.engine.channel import Channel, Frame, HungUp, broke_protocol, text
+from dwd.features.sql.engine.channel import Channel, Frame, HungUp, decode_text, protocol_violation
 from dwd.features.sql.ports import Sources
 from dwd.runtime.files import Buffer
 
@@ -48,7 +48,7 @@ class SourceServer:
         if question.kind is Kind.READ:
             await lane.send(Kind.REPLY, await self._read(question.payload))
         elif question.kind is Kind.FIND:
-            reply = Found(files=await self._sources.files.find(text(question.payload)))
+            reply = Found(files=await self._sources.files.find(decode_text(question.payload)))
             await lane.send(Kind.REPLY, await asyncio.to_thread(to_json, reply))
         elif question.kind is Kind.SCAN:
             await lane.send(Kind.REPLY, number=self._open(question.payload))
@@ -59,11 +59,11 @@ class SourceServer:
 
     async def _read(self, payload: bytes) -> Buffer:
         if len(payload) < RANGE.size:
-            raise broke_protocol()
+            raise protocol_violation()
         offset, length = RANGE.unpack_from(payload)
         if not 0 < length <= RANGE_BYTES_MAX:
-            raise broke_protocol()
-        return self._charge_bytes(await self._sources.files.read(text(payload[RANGE.size :]), offset, length))
+            raise protocol_violation()
+        return self._charge_bytes(await self._sources.files.read(decode_text(payload[RANGE.size :]), offset, length))
 
     def _open(self, request: bytes) -> int:
         if len(self._scans) >= OPEN_SCANS_MAX:
@@ -77,7 +77,7 @@ class SourceServer:
 
     async def _read_next_page(self, number: int) -> Buffer | None:
         if number not in self._scans or number in self._busy_scans:
-            raise broke_protocol()
+            raise protocol_violation()
         self._busy_scans.add(number)
         page = await anext(self._scans[number], None)
         self._busy_scans.remove(number)

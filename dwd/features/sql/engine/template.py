@@ -19,7 +19,7 @@ from dwd.base.frozen import frozen
 from dwd.base.version import VERSION
 from dwd.features.sql.core.frames import COMMAND, LANES
 from dwd.features.sql.engine.channel import Channel, has_hung_up
-from dwd.runtime.processes import ended, is_zombie
+from dwd.runtime.processes import is_zombie, wait_for_exit
 
 EXIT_SECONDS = 5.0
 _INHERITED = ("LD_LIBRARY_PATH", "PYTHONDONTWRITEBYTECODE")
@@ -99,7 +99,7 @@ class Template:
         self.hang_up()
         try:
             with suppress(TimeoutError):
-                await asyncio.wait_for(ended(self._process), EXIT_SECONDS)
+                await asyncio.wait_for(wait_for_exit(self._process), EXIT_SECONDS)
         finally:
             self._process.kill()
         if self._process.poll() != 0:  # it could not remove the spills, which hold what queries have read

@@ -41,14 +41,14 @@ class ObjectAccess:
     """Counts a request against a user's S3 rate limit. Raises Busy with the field `retry_after_seconds`."""
 
     @asynccontextmanager
-    async def listing(self, requester: Requester, glob: Glob) -> AsyncIterator[AsyncGenerator[ListPage, None]]:
+    async def open_listing(self, requester: Requester, glob: Glob) -> AsyncIterator[AsyncGenerator[ListPage, None]]:
         """Yields the pages of keys that may match. They are audited as one request when the context exits."""
-        async with self.middleware.passing(
+        async with self.middleware.wrap_request(
             _build_request(requester, LIST_FILES, Effect.LIST, glob.bucket, glob.prefix)
         ):
             requester.require(Need.LOOK, glob.bucket, glob.prefix)
             yield self._list_pages(requester, glob)
-        requester.remember((LIST_FILES, glob.bucket, glob.prefix), partial(self._list_again, requester, glob))
+        requester.register_access((LIST_FILES, glob.bucket, glob.prefix), partial(self._list_again, requester, glob))
 
     async def _list_again(self, requester: Requester, glob: Glob) -> None:
         await self.middleware.admit(_build_request(requester, LIST_FILES, Effect.LIST, glob.bucket, glob.prefix))
@@ -70,11 +70,11 @@ class ObjectAccess:
     async def open(self, requester: Requester, bucket: str, key: str) -> ObjectReader:
         """Opens an object, and returns once the audit record is as durable as the bucket requires."""
         request = _build_request(requester, READ_FILE, Effect.READ, bucket, key)
-        async with self.middleware.passing(request):
+        async with self.middleware.wrap_request(request):
             await self._wait_for_rate(requester)
             reader = await self._open(requester, bucket, key)
             request.size, request.version = reader.info.size, reader.info.version
-        requester.remember((READ_FILE, bucket, key), partial(self.open_again, requester, bucket, key))
+        requester.register_access((READ_FILE, bucket, key), partial(self.open_again, requester, bucket, key))
         return reader
 
     async def open_again(self, requester: Requester, bucket: str, key: str) -> ObjectReader:
@@ -143,6 +143,6 @@ def listing_parameters(glob: Glob) -> Mapping[str, str]:
 
 
 def _build_request(requester: Requester, action: str, effect: Effect, bucket: str, key: str) -> Request:
-    request = requester.request.part(effect, bucket, key)
+    request = requester.request.create_subrequest(effect, bucket, key)
     request.action = action
     return request

@@ -28,7 +28,7 @@ from dwd.objects.core.ranges import ByteRange
 from dwd.objects.ports import ObjectReader
 from dwd.objects.values import ObjectInfo
 from dwd.runtime.files import Buffer
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 FILES_MAX = 10_000
 LISTED_MAX = 250_000
@@ -66,10 +66,10 @@ class _Matches:
     hidden: bool = False
     """Whether any objects were skipped because their names are hidden."""
 
-    def adding(self, glob: Glob, listed: Iterable[ObjectInfo], logs: TableLogs) -> Work[None]:
+    def add_page(self, glob: Glob, listed: Iterable[ObjectInfo], logs: TableLogs) -> Work[None]:
         steps = 0
         for info in listed:
-            logs.see(info.key)
+            logs.observe_key(info.key)
             if glob.matches(info.key):
                 self._add(info, hidden=glob.hides(info.key))
             steps += _KEY_STEPS + (glob.rest.steps(info.key) if glob.rest else 0)
@@ -116,11 +116,11 @@ class QueryFiles:
             raise Failure.NO_FILES.error(f"no object matches {pattern[:100]!r}", hint=hint)
         logs = self._logs[glob.bucket]
         if any(format_of(info.key) in (Format.PARQUET, None) for info in objects):
-            prefixes = logs.to_search(glob.prefix)
+            prefixes = logs.take_unsearched_prefixes(glob.prefix)
             self._count_listed(len(prefixes))
             for key in await self._access.first_keys(glob.bucket, prefixes):
-                logs.see(key)
-        return tuple(await in_turns(self._pin_all(objects, logs)))
+                logs.observe_key(key)
+        return tuple(await run_in_steps(self._pin_all(objects, logs)))
 
     async def read(self, path: str, offset: int, length: int) -> Buffer:
         """Reads a byte range, truncated at the end of the file. Raises sql.file_changed."""
@@ -134,12 +134,12 @@ class QueryFiles:
         reader = await self._get_reader(pinned)
         cached, pieces = self._recent.get(cache_key), list[Buffer]()
         while offset < end:
-            async with self._throttle.turn(end - offset, query=self) as allowed:
+            async with self._throttle.take_turn(end - offset, query=self) as allowed:
                 if cached is None:  # cache hits are throttled too, because forwarding bytes is also work
                     pieces += await self._fetch(pinned, reader.within(ByteRange(start=offset, end=offset + allowed)))
             offset += allowed
         data = cached or compact(pieces)
-        self._recent.use(cache_key, data)
+        self._recent.put(cache_key, data)
         return data
 
     async def _fetch(self, pinned: _Pinned, reader: ObjectReader) -> list[Buffer]:
@@ -187,12 +187,12 @@ class QueryFiles:
 
     async def _list(self, glob: Glob) -> _Matches:
         matches, logs = _Matches(), self._logs.setdefault(glob.bucket, TableLogs(glob.bucket))
-        async with self._access.listing(self._requester, glob) as pages, aclosing(pages):
+        async with self._access.open_listing(self._requester, glob) as pages, aclosing(pages):
             async for page in pages:
                 self._count_listed(len(page.objects) + len(page.prefixes))
                 for folder in page.prefixes:
-                    logs.see_folder(folder)
-                await in_turns(matches.adding(glob, page.objects, logs))
+                    logs.observe_folder(folder)
+                await run_in_steps(matches.add_page(glob, page.objects, logs))
         return matches
 
     def _count_listed(self, keys: int) -> None:

@@ -43,7 +43,7 @@ class RangeCache:
         entry = self._kept.get(name)
         return None if entry is None else entry[0]
 
-    def use(self, name: Hashable, data: Buffer) -> None:
+    def put(self, name: Hashable, data: Buffer) -> None:
         """Adds a range, or refreshes it."""
         if (replaced := self._kept.pop(name, None)) is not None:
             self._bytes -= _pinned_bytes(replaced[0]) + ENTRY_BYTES

@@ -47,14 +47,14 @@ class ReadThrottle:
         self._yields_until = self._read_at = -math.inf
 
     @asynccontextmanager
-    async def turn(self, wanted: int, *, query: Hashable) -> AsyncIterator[int]:
+    async def take_turn(self, wanted: int, *, query: Hashable) -> AsyncIterator[int]:
         """Waits for the query's turn, and yields how many bytes it may read within the context. Raises Busy."""
         self._read_at = now = self._clock.monotonic()
         if self._observe not in self._middleware.observers:
             self._middleware.observers = [*self._middleware.observers, self._observe]
         throttled = now < self._yields_until
         share = ROOM_BYTES if throttled else wanted
-        async with self._room.holding(share, deadline=now + STEP_SECONDS, line=query, lend_after=LEND_SECONDS):
+        async with self._room.hold(share, deadline=now + STEP_SECONDS, line=query, lend_after=LEND_SECONDS):
             began = self._clock.monotonic()
             yield min(wanted, SMALL_PIECE_BYTES) if throttled else wanted
             if throttled:

@@ -20,12 +20,12 @@ from dwd.base.json_form import to_json
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import KIB
 from dwd.base.validation.fields import Refusal, TextField, declare
-from dwd.base.validation.rules import form, length
+from dwd.base.validation.rules import length, pattern_rule
 from dwd.features.compliance.classification.audit_levels import is_regulated
 from dwd.features.compliance.enforcement.guards import is_under_a_framework
 from dwd.features.sql.core.catalogue import View
 from dwd.features.sql.core.errors import Failure
-from dwd.features.sql.core.formats import format_named, format_of
+from dwd.features.sql.core.formats import format_of, parse_format
 from dwd.features.sql.core.globs import Glob, parse_glob
 from dwd.features.sql.core.view_options import parse_options
 from dwd.features.sql.files.object_access import caller_of, listing_parameters
@@ -37,7 +37,7 @@ from dwd.meta.events import record
 from dwd.meta.records import Records
 from dwd.objects.access.actions import Action
 from dwd.objects.access.token_scopes import Need
-from dwd.objects.authorisation import visit
+from dwd.objects.authorisation import load_bucket_access
 from dwd.objects.context import Context
 
 KIND = "sql.view"
@@ -53,7 +53,7 @@ VIEW_NAME = declare(
     TextField(
         name="sql.view",
         about="Name of a view of files.",
-        rules=(length(1, 63), form("a-z, 0-9 and '_', starting with a letter", r"[a-z][a-z0-9_]*")),
+        rules=(length(1, 63), pattern_rule("a-z, 0-9 and '_', starting with a letter", r"[a-z][a-z0-9_]*")),
         refusal=Refusal(code="sql.invalid_name"),
     )
 )
@@ -61,7 +61,7 @@ VIEW_COMMENT = declare(
     TextField(
         name="sql.view-comment",
         about="Description of a view of files.",
-        rules=(length(0, 200), form("one line without control characters", r"[^\x00-\x1f\x7f-\x9f]*")),
+        rules=(length(0, 200), pattern_rule("one line without control characters", r"[^\x00-\x1f\x7f-\x9f]*")),
         refusal=Refusal(code="sql.invalid_comment"),
     )
 )
@@ -94,7 +94,7 @@ def new_view(
     if name in taken or name.startswith("pg_"):
         raise Failure.INVALID_NAME.error(f"{name} is reserved for a system table", hint="choose another name")
     parse_glob(pattern)
-    file_format = format_named(said_format) if said_format else format_of(pattern)
+    file_format = parse_format(said_format) if said_format else format_of(pattern)
     if file_format is None:
         message = f"unknown format {said_format[:20]!r}" if said_format else "cannot infer the format from the pattern"
         raise Failure.INVALID_READ.error(message, hint="pass --format parquet, csv or json")
@@ -174,25 +174,25 @@ class Views:
         if await self._records.remove(name):
             await self._record_event("dropped", entry.view, by)
 
-    async def visible(self, requester: Requester, in_scope: Callable[[str], bool]) -> tuple[View, ...]:
+    async def list_visible(self, requester: Requester, in_scope: Callable[[str], bool]) -> tuple[View, ...]:
         """Returns the views that the requester may see, using the local control state. `in_scope` filters buckets."""
         views = []
-        for entry in self._records.known(self._meta.view):
+        for entry in self._records.read_local(self._meta.view):
             view, glob = _from_stored(entry.value).view, _glob(entry.value.view.pattern)
             is_theirs = requester.role is not None or not self._has_new_owner(entry.value)
             if is_theirs and in_scope(glob.bucket) and await self._may_find(requester, glob):
-                views.append(await self.as_seen(requester, view))
+                views.append(await self.redact_columns(requester, view))
             await asyncio.sleep(0)  # policy evaluation is slow, and the calls above may never yield
         return tuple(views)
 
-    async def as_seen(self, requester: Requester, view: View) -> View:
+    async def redact_columns(self, requester: Requester, view: View) -> View:
         """Returns the view, without its columns if the requester may not see them."""
-        show_columns = self.tells_columns(view) and await self._is_allowed(
+        show_columns = self.may_show_columns(view) and await self._is_allowed(
             requester, Need.READ, _glob(view.pattern), every=True
         )
         return view if show_columns else replace(view, columns=())
 
-    async def unreadable(self, requester: Requester, views: Collection[View]) -> list[str]:
+    async def list_unreadable(self, requester: Requester, views: Collection[View]) -> list[str]:
         """Returns the names of the views for which the requester may read neither the prefix nor the pattern."""
         names = []
         for view in views:
@@ -207,7 +207,7 @@ class Views:
             await asyncio.sleep(0)
         return names
 
-    def tells_columns(self, view: View) -> bool:
+    def may_show_columns(self, view: View) -> bool:
         """Returns whether the view's column names may be shown without a query.
 
         Column names are object content, so a regulated bucket reveals them only through an audited query.
@@ -235,7 +235,9 @@ class Views:
         try:
             requester.require(need, glob.bucket, glob.prefix)
             caller = caller_of(requester, self._clock, listing_parameters(glob) if listing else None)
-            access = await visit(self._objects, caller, glob.bucket, deadline=self._clock.monotonic() + CALL_SECONDS)
+            access = await load_bucket_access(
+                self._objects, caller, glob.bucket, deadline=self._clock.monotonic() + CALL_SECONDS
+            )
             access.require(Action.LIST_BUCKET if listing else Action.GET_OBJECT, None if listing else glob.prefix)
         except (PermissionDenied, NotFound):
             return False

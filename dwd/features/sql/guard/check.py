@@ -18,11 +18,11 @@ from dwd.features.sql.core.catalogue import Catalogue, Table, View
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import PARAMETERS_MAX, Mode, Statement, Value
 from dwd.features.sql.guard.checked import Checked, Node, Vocabulary
-from dwd.features.sql.guard.edits import Edit, edited, origin
-from dwd.features.sql.guard.kinds import TABLE_NAMES, one_query
+from dwd.features.sql.guard.edits import Edit, apply_edits, original_index
+from dwd.features.sql.guard.kinds import TABLE_NAMES, extract_single_query
 from dwd.features.sql.guard.names import SCHEMA, Names, Path
-from dwd.features.sql.guard.reads import READS_MAX, read_of, replacement, url_reads
-from dwd.features.sql.guard.tokens import UNICODE_SPACES, Kind, Token, fold
+from dwd.features.sql.guard.reads import READS_MAX, build_view_edit, extract_url_reads, parse_read_call
+from dwd.features.sql.guard.tokens import UNICODE_SPACES, Kind, Token, fold_case
 from dwd.features.sql.guard.tree import parse
 
 _PLAIN = Vocabulary()
@@ -34,17 +34,19 @@ def check(statement: Statement, catalogue: Catalogue, vocabulary: Vocabulary = _
 
     Raises a DwError with a SQLSTATE, a hint and, if known, a position.
     """
-    query = one_query(statement.text)
-    edits = sorted([*query.edits, *numbering(query.tokens), *plain_gaps(statement.text, query.tokens)])
-    text = edited(statement.text, edits)
+    query = extract_single_query(statement.text)
+    edits = sorted(
+        [*query.edits, *number_parameters(query.tokens), *normalize_whitespace(statement.text, query.tokens)]
+    )
+    text = apply_edits(statement.text, edits)
 
     def to_position(offset: int) -> int:
-        return origin(text, edits, offset) + 1
+        return original_index(text, edits, offset) + 1
 
     tree = parse(text, to_position)
     names = Names(tree, catalogue, vocabulary, to_position)
     parameters = () if query.lists_tables else _normalize_parameters(names.parameters)
-    values = values_of(parameters, statement)
+    values = bind_parameters(parameters, statement)
     if query.lists_tables:
         values[TABLE_NAMES] = tuple(sorted(source.name for source in catalogue.sources))
     # DuckDB's tree holds some parts of a text twice, such as the operand of CASE.
@@ -54,11 +56,11 @@ def check(statement: Statement, catalogue: Catalogue, vocabulary: Vocabulary = _
         raise Failure.TOO_COMPLEX.error(f"the query calls read() more than {READS_MAX} times", hint=hint)
     calls = {to_position(offset): call for offset, call in distinct.items()}
     reads = {
-        position: read_of(calls[position], f"read#{number}", values, position)
+        position: parse_read_call(calls[position], f"read#{number}", values, position)
         for number, position in enumerate(sorted(calls), 1)
     }
-    cuts = [replacement(calls[position], read, query.tokens) for position, read in reads.items()]
-    for read, cut in url_reads(names.urls, query.tokens, to_position):
+    cuts = [build_view_edit(calls[position], read, query.tokens) for position, read in reads.items()]
+    for read, cut in extract_url_reads(names.urls, query.tokens, to_position):
         reads[read.position] = read
         cuts.append(cut)
     cuts += _replace_schemas(query.tokens, names.qualified)
@@ -78,10 +80,10 @@ def check(statement: Statement, catalogue: Catalogue, vocabulary: Vocabulary = _
         return checked
     remaining = [edit for edit in edits if not any(cut.start <= edit.start < cut.end for cut in cuts)]
     final = tuple(sorted([*remaining, *cuts]))
-    return _recheck(replace(checked, text=edited(statement.text, final), edits=final), vocabulary)
+    return _recheck(replace(checked, text=apply_edits(statement.text, final), edits=final), vocabulary)
 
 
-def plain_gaps(text: str, found: Sequence[Token]) -> Iterator[Edit]:
+def normalize_whitespace(text: str, found: Sequence[Token]) -> Iterator[Edit]:
     """Yields edits that leave only plain white space between tokens. Raises a DwError where that is not enough."""
     if not _SPACE.search(text):
         return
@@ -97,7 +99,7 @@ def plain_gaps(text: str, found: Sequence[Token]) -> Iterator[Edit]:
             yield Edit(before.end, after.start, "\n" if "\n" in gap else " ")
 
 
-def numbering(found: Sequence[Token]) -> Iterator[Edit]:
+def number_parameters(found: Sequence[Token]) -> Iterator[Edit]:
     """Yields edits that number each `?` parameter, so that removing one does not renumber the others."""
     first, count = "", 0
     for token in found:
@@ -113,23 +115,23 @@ def numbering(found: Sequence[Token]) -> Iterator[Edit]:
             yield Edit(token.start, token.end, f" ${count} ")
 
 
-def ordered(written: Iterable[str]) -> tuple[str, ...]:
+def order_parameters(written: Iterable[str]) -> tuple[str, ...]:
     """Returns distinct parameter names. Numbers are sorted; other names keep their first spelling and order."""
     names: dict[str, str] = {}
     for name in written:
-        names.setdefault(fold(name), name)
+        names.setdefault(fold_case(name), name)
     if len(names) > PARAMETERS_MAX:
         hint = "send a list as one parameter: WHERE key IN $keys"
         raise Failure.TOO_LONG.error(f"the query has more than {PARAMETERS_MAX} parameters", hint=hint)
     return tuple(sorted(names, key=int) if all(map(_is_number, names)) else names.values())
 
 
-def values_of(names: Sequence[str], statement: Statement) -> dict[str, Value]:
+def bind_parameters(names: Sequence[str], statement: Statement) -> dict[str, Value]:
     """Returns each parameter's value, ignoring case. Raises a DwError if a value is missing or unused."""
-    spelling = {fold(name): name for name in names}
+    spelling = {fold_case(name): name for name in names}
     values: dict[str, Value] = {}
     for given, value in statement.parameters.items():
-        name = spelling.get(fold(given))
+        name = spelling.get(fold_case(given))
         if name is None or name in values:
             raise Failure.SURPLUS_PARAMETER.error(f"the query has no parameter named {given[:80]!r}")
         values[name] = value
@@ -141,10 +143,10 @@ def values_of(names: Sequence[str], statement: Statement) -> dict[str, Value]:
 
 def _normalize_parameters(uses: Sequence[Node]) -> tuple[str, ...]:
     """Gives each parameter a single spelling throughout the tree, and returns the names."""
-    names = ordered(use["identifier"] for use in sorted(uses, key=lambda use: use.get("query_location", 0)))
-    spelling = {fold(name): name for name in names}
+    names = order_parameters(use["identifier"] for use in sorted(uses, key=lambda use: use.get("query_location", 0)))
+    spelling = {fold_case(name): name for name in names}
     for use in uses:
-        use["identifier"] = spelling[fold(use["identifier"])]
+        use["identifier"] = spelling[fold_case(use["identifier"])]
     return names
 
 
@@ -167,8 +169,8 @@ def _recheck(checked: Checked, vocabulary: Vocabulary) -> Checked:
     if names.reads or names.urls or names.qualified or not all(read.name in names.sources for read in checked.reads):
         hint = "use plain names for tables and WITH queries"
         raise Failure.NOT_SUPPORTED.error("the query refers to its tables in an unsupported way", hint=hint)
-    needed = {fold(use["identifier"]) for use in names.parameters}
-    return replace(checked, values={name: value for name, value in checked.values.items() if fold(name) in needed})
+    needed = {fold_case(use["identifier"]) for use in names.parameters}
+    return replace(checked, values={name: value for name, value in checked.values.items() if fold_case(name) in needed})
 
 
 def _confuses_preparser(token: Token) -> bool:

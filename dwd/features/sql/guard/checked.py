@@ -9,7 +9,7 @@ from typing import Any, TypeAlias
 from dwd.base.frozen import frozen
 from dwd.features.sql.core.catalogue import Table, View
 from dwd.features.sql.core.statements import Mode, Value
-from dwd.features.sql.guard.edits import Edit, origin
+from dwd.features.sql.guard.edits import Edit, original_index
 
 Node: TypeAlias = dict[str, Any]
 """A node of DuckDB's own syntax tree, as `json_serialize_sql` writes it. Fields that are empty are left out."""
@@ -65,4 +65,4 @@ class Checked:
 
     def position(self, offset: int) -> int:
         """Turns a byte offset into `text`, as DuckDB's errors give it, into a position in the caller's text."""
-        return origin(self.text, self.edits, offset) + 1
+        return original_index(self.text, self.edits, offset) + 1

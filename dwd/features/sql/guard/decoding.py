@@ -20,7 +20,7 @@ _BASE64 = re.compile(r"[A-Za-z0-9+/_-]{6,}+={0,2}")
 _LOOK_ALIKE = str.maketrans("\u02b9\u02bc\u2018\u2019\u2032\u201c\u201d", "'''''\"\"")
 
 
-def decodings(text: str) -> Iterator[str]:
+def iter_decodings(text: str) -> Iterator[str]:
     """Removes one layer of encoding at a time and yields each result, until the text stops changing."""
     for _ in range(LAYERS_MAX):
         plain = _decode_whole(text) or _decode_escapes(text)

@@ -18,7 +18,7 @@ class Edit:
     text: str = ""
 
 
-def edited(text: str, edits: Sequence[Edit]) -> str:
+def apply_edits(text: str, edits: Sequence[Edit]) -> str:
     """Applies edits, which are in order and do not overlap."""
     pieces, offset = [], 0
     for edit in edits:
@@ -27,7 +27,7 @@ def edited(text: str, edits: Sequence[Edit]) -> str:
     return "".join([*pieces, text[offset:]])
 
 
-def origin(text: str, edits: Sequence[Edit], offset: int) -> int:
+def original_index(text: str, edits: Sequence[Edit], offset: int) -> int:
     """Maps a byte offset in the edited `text` to a character index in the original text."""
     index = len(text.encode()[:offset].decode(errors="ignore"))
     for edit in edits:

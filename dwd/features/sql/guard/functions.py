@@ -28,12 +28,12 @@ _INTERNAL = "__internal"
 _FILE_WORDS = ("read_", "parquet_", "glob", "sniff_", "_scan")
 
 
-def refusal_of_scalar(name: str) -> str:
+def explain_scalar_denial(name: str) -> str:
     """Returns why a scalar or aggregate function is forbidden, or an empty string if it is allowed."""
     return "it is internal to the engine" if name.startswith(_INTERNAL) else REFUSED.get(name, "")
 
 
-def instead_of_table_function(name: str) -> str:
+def table_function_hint(name: str) -> str:
     """Returns the error hint for a table function that is not on the allowlist."""
     if any(word in name for word in _FILE_WORDS):
         return "use read('bucket/prefix/*.parquet') to read Parquet, CSV and JSON from buckets"

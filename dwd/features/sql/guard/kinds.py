@@ -13,7 +13,7 @@ from dwd.base.frozen import frozen
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import TEXT_BYTES_MAX, Mode
 from dwd.features.sql.guard.edits import Edit
-from dwd.features.sql.guard.tokens import Kind, Token, tokens
+from dwd.features.sql.guard.tokens import Kind, Token, tokenize
 
 NESTING_MAX = 100
 SQLGLOT_TOKENS_MAX = 10_000
@@ -64,7 +64,7 @@ class BareQuery:
     lists_tables: bool = False
 
 
-def one_query(text: str) -> BareQuery:
+def extract_single_query(text: str) -> BareQuery:
     """Extracts the query. Raises a DwError unless the text is exactly one read-only statement."""
     _check_characters(text)
     lexemes = _tokenize_statement(text)
@@ -105,7 +105,7 @@ def _check_characters(text: str) -> None:
 def _tokenize_statement(text: str) -> list[Token]:
     lexemes: list[Token] = []
     depth, ended = 0, False
-    for token in tokens(text):
+    for token in tokenize(text):
         word, position = token.word, token.start + 1
         if not token.closed:
             what = {Kind.STRING: "string", Kind.QUOTED: "quoted name", Kind.COMMENT: "comment"}[token.kind]

@@ -14,8 +14,8 @@ from dwd.features.sql.core.catalogue import Catalogue, Table, View
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.formats import SCHEMES
 from dwd.features.sql.guard.checked import Node, Vocabulary
-from dwd.features.sql.guard.functions import TABLE_FUNCTIONS, instead_of_table_function, refusal_of_scalar
-from dwd.features.sql.guard.tokens import fold
+from dwd.features.sql.guard.functions import TABLE_FUNCTIONS, explain_scalar_denial, table_function_hint
+from dwd.features.sql.guard.tokens import fold_case
 from dwd.features.sql.guard.tree import children
 
 WITH_QUERIES_MAX = 1000
@@ -32,7 +32,7 @@ class Names:
     """Collects the names in a query. The constructor raises a DwError at the first forbidden name or node."""
 
     def __init__(self, tree: Node, catalogue: Catalogue, vocabulary: Vocabulary, at: Callable[[int], int]) -> None:
-        self._known = {fold(source.name): source for source in catalogue.sources}
+        self._known = {fold_case(source.name): source for source in catalogue.sources}
         self._vocabulary = vocabulary
         self._to_position = at
         self._with_queries = 0
@@ -58,11 +58,11 @@ class Names:
                     f"WITH defines more than {WITH_QUERIES_MAX} queries", hint="use fewer WITH queries"
                 )
             yield "", entry, visible
-            visible |= {(fold(entry.get("key", "")),)}
+            visible |= {(fold_case(entry.get("key", "")),)}
         kind = node.get("type")
         for field, child in children(node):
             if kind == "RECURSIVE_CTE_NODE" and field == "right":
-                own = fold(node.get("cte_name", ""))
+                own = fold_case(node.get("cte_name", ""))
                 yield field, child, visible | {(own,), ("recurring", own)}
             elif (kind, field) in (("JOIN", "left"), ("JOIN", "right"), ("PIVOT", "source")):
                 yield "from_table", child, visible
@@ -122,12 +122,14 @@ class Names:
         if path == ("read",):
             self.reads.append(node)
         elif path[-1] not in TABLE_FUNCTIONS | self._vocabulary.table_functions:
-            message, hint = f"table function {path[-1]:.80} is not allowed", instead_of_table_function(path[-1])
+            message, hint = f"table function {path[-1]:.80} is not allowed", table_function_hint(path[-1])
             raise Failure.FORBIDDEN_FUNCTION.error(message, hint=hint, position=self._position(node))
 
     def _check_function(self, node: Node) -> None:
-        name = fold(node["function_name"])
-        if (reason := refusal_of_scalar(name)) and not (name in self._vocabulary.functions and _path(node) == (name,)):
+        name = fold_case(node["function_name"])
+        if (reason := explain_scalar_denial(name)) and not (
+            name in self._vocabulary.functions and _path(node) == (name,)
+        ):
             message = f"function {name:.80} is not allowed because {reason}"
             raise Failure.FORBIDDEN_FUNCTION.error(message, position=self._position(node))
 
@@ -136,4 +138,4 @@ class Names:
 
 
 def _path(node: Node) -> Path:
-    return tuple(fold(part) for part in node.get("qualified_name", {}).get("path", ())) or ("",)
+    return tuple(fold_case(part) for part in node.get("qualified_name", {}).get("path", ())) or ("",)

@@ -13,7 +13,7 @@ from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import Value
 from dwd.features.sql.guard.checked import Node, Read
 from dwd.features.sql.guard.edits import Edit
-from dwd.features.sql.guard.tokens import Token, fold
+from dwd.features.sql.guard.tokens import Token, fold_case
 
 READS_MAX = 64
 PATTERNS_MAX = 1000
@@ -29,7 +29,7 @@ _TYPE_NAMES: Mapping[type, tuple[str, ...]] = {
 }
 
 
-def read_of(call: Node, name: str, values: Mapping[str, Value], position: int) -> Read:
+def parse_read_call(call: Node, name: str, values: Mapping[str, Value], position: int) -> Read:
     """Parses a TABLE_FUNCTION node into a `Read`. Raises a DwError unless all arguments are constant."""
     if call.get("with_ordinality") == "WITH_ORDINALITY":
         hint = "number the rows with row_number() OVER ()"
@@ -54,7 +54,7 @@ def read_of(call: Node, name: str, values: Mapping[str, Value], position: int) -
     return Read(name=name, patterns=patterns, options=options, position=position)
 
 
-def replacement(call: Node, read: Read, found: Sequence[Token]) -> Edit:
+def build_view_edit(call: Node, read: Read, found: Sequence[Token]) -> Edit:
     """Returns the edit that replaces a `read(...)` call with its view's name. `found` holds the query's tokens."""
     first = bisect_left(found, read.position - 1, key=lambda token: token.start)
     depth, start = 0, -1
@@ -70,7 +70,9 @@ def replacement(call: Node, read: Read, found: Sequence[Token]) -> Edit:
     raise Failure.INVALID_READ.error("read() is not allowed here", position=read.position)
 
 
-def url_reads(tables: Sequence[Node], found: Sequence[Token], at: Callable[[int], int]) -> list[tuple[Read, Edit]]:
+def extract_url_reads(
+    tables: Sequence[Node], found: Sequence[Token], at: Callable[[int], int]
+) -> list[tuple[Read, Edit]]:
     """Returns a `Read` for each table that is written as a URL, with the edit that replaces the URL with its view."""
     places: dict[Token, tuple[str, str]] = {}
     for table in tables:
@@ -104,13 +106,13 @@ def _split_argument(argument: Node) -> tuple[str, Node]:
     if "name" not in argument and expression["type"] == "COMPARE_EQUAL":
         column = expression["left"].get("column_names", ())
         if len(column) == 1:
-            return fold(column[0]), expression["right"]
-    return fold(argument.get("name", "")), expression
+            return fold_case(column[0]), expression["right"]
+    return fold_case(argument.get("name", "")), expression
 
 
 def _has_type(value: Value, kind: Node) -> bool:
     """Tells whether a cast would change nothing. SQLAlchemy adds such casts to parameters."""
-    name, details = fold(kind.get("type_name", "")), kind.get("children", ())
+    name, details = fold_case(kind.get("type_name", "")), kind.get("children", ())
     if isinstance(value, tuple):
         return name == "list" and len(details) == 1 and all(_has_type(item, details[0]) for item in value)
     return not details and name in _TYPE_NAMES.get(type(value), ())

@@ -25,7 +25,7 @@ class Signatures:
             technique: re2.compile("|".join(group).encode()) for technique, group in patterns.items() if group
         }
 
-    def found_in(self, skeleton: str) -> set[Technique]:
+    def detect(self, skeleton: str) -> set[Technique]:
         encoded = skeleton.encode()
         return {technique for technique, pattern in self._each.items() if pattern.search(encoded)}
 

@@ -20,7 +20,7 @@ from itertools import islice, pairwise
 from typing import Any
 
 from dwd.base.frozen import frozen
-from dwd.features.sql.guard.tokens import Kind, Token, tokens
+from dwd.features.sql.guard.tokens import Kind, Token, tokenize
 
 OPERANDS_MAX = 200
 
@@ -91,7 +91,7 @@ def skeleton_of(text: str, tokens_max: int | None = None) -> Skeleton:
     text = _SPLIT_WORDS.sub(_rejoin_keywords, text)
     code: list[Token] = []
     tight, last, cut, swallows, quoted = 0, 0, False, False, False
-    for token in islice(tokens(text), tokens_max):
+    for token in islice(tokenize(text), tokens_max):
         ends = token.text in ("#", "\0") and not text[token.end : token.end + 1].strip(" -'\")%\0")
         if token.kind is not Kind.COMMENT and not ends:
             code.append(token)

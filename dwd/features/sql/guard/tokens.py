@@ -37,14 +37,14 @@ class Token(NamedTuple):
     @property
     def word(self) -> str:
         """A word in lower case, or a sign. It is empty for all other tokens."""
-        return fold(self.text) if self.kind is Kind.WORD or self.kind is Kind.SIGN else ""
+        return fold_case(self.text) if self.kind is Kind.WORD or self.kind is Kind.SIGN else ""
 
     @property
     def name(self) -> str:
         """The name that a word or a quoted name stands for, in lower case."""
         if self.kind is Kind.QUOTED:
-            return fold(self.text[1:-1].replace(self.text[0] * 2, self.text[0]))
-        return fold(self.text) if self.kind is Kind.WORD else ""
+            return fold_case(self.text[1:-1].replace(self.text[0] * 2, self.text[0]))
+        return fold_case(self.text) if self.kind is Kind.WORD else ""
 
 
 UNICODE_SPACES = r"\u00a0\u2000-\u200f\u202f\u205f\u2060\u3000\ufeff"
@@ -83,7 +83,7 @@ _COMMENT_EDGE = re.compile(r"/\*|\*/")
 _LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
 
 
-def tokens(text: str) -> Iterator[Token]:
+def tokenize(text: str) -> Iterator[Token]:
     """Yields the tokens of a text, comments too."""
     offset = 0
     while match := _TOKEN.match(text, offset):
@@ -100,7 +100,7 @@ def tokens(text: str) -> Iterator[Token]:
         yield Token(_KINDS[group], text[start:offset], start, offset, closed)
 
 
-def fold(name: str) -> str:
+def fold_case(name: str) -> str:
     """Lowercases only ASCII letters, as DuckDB does when it compares names."""
     return name.lower() if name.isascii() else name.translate(_LOWER)
 

@@ -44,7 +44,7 @@ def parse(text: str, position: Callable[[int], int]) -> Node:
     return tree
 
 
-def nodes(tree: Node) -> Iterator[Node]:
+def walk_nodes(tree: Node) -> Iterator[Node]:
     """Yields a node and all below it, parents first."""
     waiting = [tree]
     while waiting:

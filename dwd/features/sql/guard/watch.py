@@ -14,7 +14,7 @@ from itertools import chain, filterfalse, islice
 from dwd.features.sql.core.findings import InjectionFinding, Technique
 from dwd.features.sql.core.statements import TEXT_BYTES_MAX, Statement, Value
 from dwd.features.sql.guard import signatures
-from dwd.features.sql.guard.decoding import decodings
+from dwd.features.sql.guard.decoding import iter_decodings
 from dwd.features.sql.guard.skeletons import KEYWORDS, Skeleton, skeleton_of
 
 FINDINGS_MAX = 32
@@ -34,7 +34,7 @@ _REQUEST = re.compile(r"(?:https?:)?/[^\s?]*+\?")
 _PLAIN = re.compile(r"[\w./:@-]*+")
 
 
-def inspect(statement: Statement) -> tuple[InjectionFinding, ...]:
+def detect_injections(statement: Statement) -> tuple[InjectionFinding, ...]:
     """Returns the suspected SQL injections in the statement. It takes linear time, and raises nothing."""
     techniques = _scan_text(statement.text[:TEXT_BYTES_MAX]) | _scan_script(statement)
     findings = [InjectionFinding(technique=technique) for technique in sorted(techniques)]
@@ -64,7 +64,7 @@ def _scan_script(statement: Statement) -> set[Technique]:
     if clause is None:
         return set()
     rest = signatures.SESSION_COMMANDS.sub(" ; w ", skeleton.text[clause.start() :])
-    techniques = signatures.IN_TEXT.found_in(signatures.IDIOMS.sub(" w", rest))
+    techniques = signatures.IN_TEXT.detect(signatures.IDIOMS.sub(" w", rest))
     return techniques | {Technique.COMMENT} if skeleton.swallows else techniques or _scan_operands(skeleton)
 
 
@@ -73,7 +73,7 @@ def _closes_pattern(pattern: str) -> bool:
 
     This distinguishes a payload from an analyst's search for encoded attacks in logs.
     """
-    return any(_PATTERN_END.match(plain) for plain in decodings(pattern[:VALUE_CHARACTERS_MAX]))
+    return any(_PATTERN_END.match(plain) for plain in iter_decodings(pattern[:VALUE_CHARACTERS_MAX]))
 
 
 def _scan_query(skeleton: Skeleton) -> set[Technique]:
@@ -81,9 +81,9 @@ def _scan_query(skeleton: Skeleton) -> set[Technique]:
     if clause is None or not skeleton.text.startswith(_QUERIES):
         return set()
     own, rest = skeleton.text[: clause.start()], signatures.IDIOMS.sub(" w", skeleton.text[clause.start() :])
-    techniques = signatures.IN_TEXT.found_in(rest)
+    techniques = signatures.IN_TEXT.detect(rest)
     if not signatures.READS_CATALOGUE.search(own):
-        techniques |= signatures.BESIDE_DATA.found_in(rest)
+        techniques |= signatures.BESIDE_DATA.detect(rest)
     if skeleton.swallows or (skeleton.disguised and (techniques or signatures.WIDENS.search(rest))):
         techniques.add(Technique.COMMENT)
     return techniques
@@ -94,7 +94,7 @@ def _in_value(text: str) -> set[Technique]:
 
 
 def _scan_encoded_value(text: str) -> set[Technique]:
-    for plain in decodings(text):
+    for plain in iter_decodings(text):
         if techniques := _scan_plain_value(plain):
             return techniques | {Technique.ENCODING}
     return set()
@@ -106,8 +106,8 @@ def _scan_plain_value(text: str) -> set[Technique]:
     for fragment in _simulate_pasting(text):
         skeleton = skeleton_of(fragment, VALUE_TOKENS_MAX)
         breaks_out = signatures.BREAKS_OUT.search(skeleton.text) and not _is_prose(skeleton.text)
-        techniques = signatures.UNMISTAKABLE.found_in(skeleton.text)
-        techniques |= signatures.IN_VALUE.found_in(skeleton.text) if breaks_out else set()
+        techniques = signatures.UNMISTAKABLE.detect(skeleton.text)
+        techniques |= signatures.IN_VALUE.detect(skeleton.text) if breaks_out else set()
         if signatures.ONLY_CUTS.search(skeleton.text) or (techniques and skeleton.disguised):
             techniques.add(Technique.COMMENT)
         if techniques:

@@ -10,7 +10,7 @@ from typing import TypeVar, cast
 
 from dwd.base.units import KIB
 from dwd.features.sql.postgres.core import backend
-from dwd.features.sql.postgres.core.frontend import MESSAGE_BYTES_MAX, OPENING_BYTES_MAX, Inbox, violation
+from dwd.features.sql.postgres.core.frontend import MESSAGE_BYTES_MAX, OPENING_BYTES_MAX, Inbox, protocol_error
 from dwd.net.http.limiter import Permit
 from dwd.net.http.listener import HANDSHAKE_SECONDS, SHUTDOWN_SECONDS
 
@@ -67,10 +67,10 @@ class Link(asyncio.Protocol):
     def resume_writing(self) -> None:
         self._writable.set()
 
-    def admit(self) -> None:
+    def mark_authenticated(self) -> None:
         """Marks the client as authenticated. It may now send large messages, and new clients cannot evict it."""
         self._held_bytes_max = MESSAGE_BYTES_MAX
-        self._place.began()
+        self._place.mark_busy()
 
     async def start_tls(self, context: ssl.SSLContext) -> None:
         """Answers an SSLRequest. Raises InvalidArgument and OSError.
@@ -79,7 +79,7 @@ class Link(asyncio.Protocol):
         nothing is awaited between checking the inbox and switching to TLS.
         """
         if len(self.inbox):
-            raise violation("received unencrypted data after the TLS request")
+            raise protocol_error("received unencrypted data after the TLS request")
         self._transport.write(backend.ACCEPT_TLS)
         secured = await asyncio.get_running_loop().start_tls(
             self._transport,
@@ -143,7 +143,7 @@ class Link(asyncio.Protocol):
         self._end()
 
     def _end(self) -> None:
-        self._place.leave()
+        self._place.release()
         if self._closing is not None:
             self._closing.cancel()
         task, self._task = self._task, None

@@ -19,8 +19,8 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from scramp import ScramException, ScramMechanism
 
-from dwd.features.sql.postgres.core.frontend import violation
-from dwd.runtime.threads import started_pool
+from dwd.features.sql.postgres.core.frontend import protocol_error
+from dwd.runtime.threads import start_thread_pool
 
 PLAIN, BOUND = "SCRAM-SHA-256", "SCRAM-SHA-256-PLUS"
 ITERATIONS = 4_096
@@ -39,7 +39,7 @@ class Exchange:
 
     def __init__(self, access_key: str, mechanism: str, first: str, binding: bytes) -> None:
         if mechanism not in mechanisms(binding):
-            raise violation("the client chose a mechanism that was not offered")
+            raise protocol_error("the client chose a mechanism that was not offered")
         # A salt must be unique, but need not be secret. This one is the same on every node, and needs no lookup.
         self.salt = hashlib.sha256(b"dwd scram salt\0" + access_key.encode()).digest()[:16]
         self._mechanism, self._first, self._binding = mechanism, first, binding
@@ -47,7 +47,7 @@ class Exchange:
         try:
             self.challenge: str = self._build_server((b"", b"")).get_server_first()
         except (ScramException, ValueError):
-            raise violation("invalid first SCRAM message, or channel binding mismatch") from None
+            raise protocol_error("invalid first SCRAM message, or channel binding mismatch") from None
 
     def signature(self, final: str, keys: Keys) -> str | None:
         """Returns the server's last message, or None unless the client's proof fits the keys."""
@@ -76,10 +76,10 @@ class Verifier:
 
     def __init__(self) -> None:
         self._kept: dict[tuple[bytes, str], Keys] = {}
-        self._deriving = started_pool(DERIVATIONS_MAX, "dwd-scram")
+        self._deriving = start_thread_pool(DERIVATIONS_MAX, "dwd-scram")
         """A dedicated pool, because a derivation continues after its client disconnects."""
 
-    async def signature(self, exchange: Exchange, final: str, secret: str | None) -> str | None:
+    async def verify_proof(self, exchange: Exchange, final: str, secret: str | None) -> str | None:
         """Returns the server's last message, or None for a wrong proof. `secret` is None for an unknown key."""
         name = exchange.salt, secret or secrets.token_urlsafe()
         if signature := exchange.signature(final, self._kept.get(name) or (b"", b"")):
@@ -99,7 +99,7 @@ def mechanisms(binding: bytes) -> tuple[str, ...]:
 
 
 @lru_cache(maxsize=1)
-def binding_of(chain: bytes) -> bytes:
+def channel_binding_of(chain: bytes) -> bytes:
     """Returns the hash of the server's certificate. It is empty where its signature names no strong hash."""
     with suppress(ValueError, UnsupportedAlgorithm):
         certificate = x509.load_pem_x509_certificate(chain)

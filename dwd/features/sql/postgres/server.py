@@ -9,10 +9,10 @@ from contextlib import suppress
 import structlog
 
 from dwd.base.errors import DwError, Unavailable
-from dwd.features.sql.core.errors import Failure, stopping
+from dwd.features.sql.core.errors import Failure, shutting_down_error
 from dwd.features.sql.postgres.core import backend
 from dwd.features.sql.postgres.core.frontend import CancelRequest
-from dwd.features.sql.postgres.core.settings import at_startup
+from dwd.features.sql.postgres.core.settings import initial_settings
 from dwd.features.sql.postgres.link import Link
 from dwd.features.sql.postgres.ports import PostgresOptions
 from dwd.features.sql.postgres.session_handler import SessionContext, SessionHandler
@@ -74,20 +74,20 @@ class PostgresServer:
             await self._listener.close()
             self._draining = True
             for handler in self._sessions.values():
-                handler.leave()
+                handler.close_when_idle()
             if self._sessions:
                 with suppress(TimeoutError):
                     await asyncio.wait_for(self._emptied.wait(), drain_seconds)
         finally:
             await self._tasks.close()
 
-    def accounts_changed(self) -> None:
+    def on_accounts_changed(self) -> None:
         """Ends the sessions whose keys or tokens were revoked, also those that are idle."""
         for handler in self._sessions.values():
-            handler.doubt()
+            handler.request_recheck()
 
     async def _serve(self, link: Link) -> None:
-        farewell: DwError | None = stopping()
+        farewell: DwError | None = shutting_down_error()
         try:
             await self._run_session(link)
             farewell = None
@@ -102,20 +102,20 @@ class PostgresServer:
             link.close(b"" if farewell is None else backend.error(farewell, fatal=True))
 
     async def _run_session(self, link: Link) -> None:
-        opening = await self._authenticator.greet(link)
+        opening = await self._authenticator.negotiate_encryption(link)
         if isinstance(opening, CancelRequest):
             if (cancelled := self._sessions.get(opening.key)) is not None:
                 cancelled.cancel()
             return
         client = await self._authenticator.sign_in(link, opening)
-        settings = at_startup(
+        settings = initial_settings(
             opening.parameters,
             self._context.time_zones,
             infer_types=self._options.infer_parameter_types,
             dialect=self._options.choose_dialect(),
         )
         self._require_room(client.request.who)
-        link.admit()
+        link.mark_authenticated()
         # Clients take the first half for a process id, which must be positive. It is as secret as the second.
         key = (1 << 62 | secrets.randbits(62)).to_bytes(8)
         handler = self._sessions[key] = SessionHandler(link, client, self._context)
@@ -129,7 +129,7 @@ class PostgresServer:
 
     def _require_room(self, who: str) -> None:
         if self._draining:
-            raise stopping()
+            raise shutting_down_error()
         most, hint = (
             int(self._options.connections_max * SESSIONS_SHARE),
             "close some sessions, or connect to another node",

@@ -17,7 +17,7 @@ from dwd.base.errors import DwError, Unavailable
 from dwd.base.formats.compliance import PURPOSE_HEADER
 from dwd.base.frozen import frozen
 from dwd.features.sql.core.answers import Part, Progress
-from dwd.features.sql.core.errors import Failure, stopping
+from dwd.features.sql.core.errors import Failure, shutting_down_error
 from dwd.features.sql.ports import Answer, Queries, Requester
 from dwd.features.sql.postgres.core.frontend import FUNCTION_CALL, MESSAGE_BYTES_MAX, QUERY, SYNC, TERMINATE, Frame
 from dwd.features.sql.postgres.core.portals import Run, Steps, Stop
@@ -43,7 +43,7 @@ class RunningQuery:
         self._waiting: asyncio.Timeout | None = None
         self._cancelled = False
 
-    async def part(self) -> Part | DwError:
+    async def next_part(self) -> Part | DwError:
         """Returns the next part, or the error that ended the query. The query's own deadline bounds the wait."""
         try:
             if not self._cancelled:
@@ -109,7 +109,7 @@ class SessionHandler:
         """Serves until the client ends the session. Raises a DwError to send to the client, or TimeoutError."""
         session = Session(settings, self._context.time_zones)
         try:
-            await self._link.send(session.ready())
+            await self._link.send(session.encode_ready())
             while (frame := await self._receive_frame(idle_seconds)).kind != TERMINATE:
                 self._cancelled = False
                 await self._perform_steps(session.receive(frame))
@@ -125,12 +125,12 @@ class SessionHandler:
         if self._current is not None:
             self._current.cancel()
 
-    def doubt(self) -> None:
+    def request_recheck(self) -> None:
         """Makes the session check whether its key or token is still valid."""
         self._needs_recheck = True
         self._link.wake()
 
-    def leave(self) -> None:
+    def close_when_idle(self) -> None:
         """Ends the session once it is idle: every message is answered, and no result is partly read."""
         self._leaving = True
         self._link.wake()
@@ -142,11 +142,11 @@ class SessionHandler:
             ends_at = min(self._heard_at + idle_seconds, self._queried_at + self._context.logoff_seconds())
             if (left := ends_at - self._context.clock.monotonic()) <= 0:
                 raise Failure.IDLE.error("the session was idle for too long")
-            if (frame := self._link.inbox.frame(MESSAGE_BYTES_MAX)) is not None:
+            if (frame := self._link.inbox.take_frame(MESSAGE_BYTES_MAX)) is not None:
                 await self._count_steps(1 + len(frame.body) // STEP_BYTES)
                 return frame
             if self._leaving and self._answered and not self._runs and not len(self._link.inbox):
-                raise stopping()
+                raise shutting_down_error()
             await self._link.wait(min(left, self._seconds_until_expiry()))
 
     async def _perform_steps(self, steps: Steps[None]) -> None:
@@ -180,7 +180,7 @@ class SessionHandler:
         self._current = self._runs[run]
         if self._cancelled:
             self._current.cancel()
-        part = await self._current.part()
+        part = await self._current.next_part()
         self._queried_at = self._context.clock.monotonic()
         if isinstance(part, DwError):
             await self._runs.pop(run).stop()
@@ -201,7 +201,7 @@ class SessionHandler:
 
     async def _authenticate(self, purpose: str) -> Requester:
         first = self._client.request
-        request = first.next(first.action, first.effect)
+        request = first.create_sibling(first.action, first.effect)
         request.id, request.headers = secrets.token_hex(8), {PURPOSE_HEADER: purpose} if purpose else {}
         identity = await self._context.accounts.identify(request, self._client.secret)
         self._expires_unix_ms = identity.expires_unix_ms

@@ -42,17 +42,17 @@ class Authenticator:
         self._accounts, self._middleware, self._options = accounts, middleware, options
         self._verifier = scram.Verifier()
 
-    async def greet(self, link: Link) -> Startup | CancelRequest:
+    async def negotiate_encryption(self, link: Link) -> Startup | CancelRequest:
         """Answers the requests for encryption. A client may ask once for each kind, and not inside TLS."""
         if link.tls is not None and link.tls.selected_alpn_protocol() != ALPN:
-            raise frontend.violation(f"a client that starts with TLS must request the ALPN protocol {ALPN}")
+            raise frontend.protocol_error(f"a client that starts with TLS must request the ALPN protocol {ALPN}")
         requested: set[EncryptionRequest] = set()
         while True:
-            opening: frontend.Opening = await link.take(link.inbox.opening)
+            opening: frontend.Opening = await link.take(link.inbox.take_startup_message)
             if not isinstance(opening, EncryptionRequest):
                 return opening
             if opening in requested or link.tls is not None:
-                raise frontend.violation("the client requested encryption twice")
+                raise frontend.protocol_error("the client requested encryption twice")
             requested.add(opening)
             if opening.tls and self._options.tls is not None:
                 await link.start_tls(self._options.tls.context)
@@ -65,7 +65,7 @@ class Authenticator:
             raise Failure.TLS_NEEDED.error("remote clients must connect with TLS")
         unknown = [name for name in startup.parameters if name.startswith("_pq_.")]
         if startup.minor_version or unknown:
-            await link.send(backend.negotiate(unknown))
+            await link.send(backend.encode_negotiation(unknown))
         user = startup.parameters.get("user", "")
         request = Request(
             door=Interface.POSTGRES,
@@ -80,19 +80,19 @@ class Authenticator:
         )
         proof = await (_ask_token(link) if user.startswith(PREFIX) else self._ask_scram(link, request.credential))
         try:
-            await self._middleware.screen(request)
+            await self._middleware.check_before_auth(request)
             secret, signed = (proof, b"") if isinstance(proof, str) else await self._verify(request.credential, *proof)
             identity = await self._accounts.identify(request, secret)
         except DwError as error:
             request.fail(error)
-            client_error = self._middleware.masked(request) or error
+            client_error = self._middleware.mask_auth_error(request) or error
             self._middleware.finish(request)
             raise client_error from None
         except BaseException:
             request.code = BROKEN_OFF
             self._middleware.finish(request)
             raise
-        async with self._middleware.passing(request):
+        async with self._middleware.wrap_request(request):
             pass
         # Sent last, because the signature would tell a locked-out attacker that a guess was right.
         await link.send(signed + backend.AUTHENTICATED)
@@ -101,15 +101,17 @@ class Authenticator:
     async def _ask_scram(self, link: Link, access_key: str) -> tuple[scram.Exchange, str]:
         """Returns the exchange and the client's last message. Behind a proxy the client sees another certificate."""
         tls = None if link.tls is None or self._options.tls_proxy else self._options.tls
-        binding = b"" if tls is None else scram.binding_of(tls.chain)
-        chosen, first = frontend.sasl_initial(await _prompt(link, backend.ask_sasl(scram.mechanisms(binding))))
+        binding = b"" if tls is None else scram.channel_binding_of(tls.chain)
+        chosen, first = frontend.decode_sasl_initial(
+            await _prompt(link, backend.encode_sasl_request(scram.mechanisms(binding)))
+        )
         exchange = scram.Exchange(access_key, chosen, first, binding)
-        return exchange, frontend.utf8((await _prompt(link, backend.sasl_continue(exchange.challenge))).body)
+        return exchange, frontend.decode_utf8((await _prompt(link, backend.sasl_continue(exchange.challenge))).body)
 
     async def _verify(self, access_key: str, exchange: scram.Exchange, final: str) -> tuple[str, bytes]:
         """Returns the key's secret, and the message with which the server proves that it knows it."""
         secret = await self._accounts.secret_of(access_key)
-        signature = await self._verifier.signature(exchange, final, secret)
+        signature = await self._verifier.verify_proof(exchange, final, secret)
         if signature is None or secret is None:
             raise wrong_password()
         return secret, backend.sasl_final(signature)
@@ -121,12 +123,12 @@ def wrong_password() -> DwError:
 
 
 async def _ask_token(link: Link) -> str:
-    return frontend.password(await _prompt(link, backend.ASK_PASSWORD))
+    return frontend.decode_password(await _prompt(link, backend.ASK_PASSWORD))
 
 
 async def _prompt(link: Link, question: bytes) -> Frame:
     await link.send(question)
-    frame = await link.take(partial(link.inbox.frame, OPENING_BYTES_MAX))
+    frame = await link.take(partial(link.inbox.take_frame, OPENING_BYTES_MAX))
     if frame.kind != frontend.PASSWORD:
-        raise frontend.violation("the client must authenticate first")
+        raise frontend.protocol_error("the client must authenticate first")
     return frame

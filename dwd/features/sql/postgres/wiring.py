@@ -29,7 +29,7 @@ from dwd.features.upgrade.core.values import UPGRADES, Upgrade, choose_defaults_
 from dwd.meta.core.control.state import Part
 from dwd.meta.records import Records
 from dwd.net.http.proxies import TrustedProxies
-from dwd.net.http.reloading_tls import tls_for
+from dwd.net.http.reloading_tls import load_listener_tls
 from dwd.net.keys.api_tokens import PREFIX
 from dwd.net.middleware.request import Request
 from dwd.objects.access.facts import RequestFacts
@@ -86,11 +86,11 @@ class KeysAndTokens:
 
 
 @asynccontextmanager
-async def serving_postgres(context: FeatureContext) -> AsyncIterator[None]:
+async def serve_postgres(context: FeatureContext) -> AsyncIterator[None]:
     """Listens until the block ends, and then drains. Raises Unavailable when the port is taken."""
     meta, clock = context.meta, context.clock
     section, files = context.get(Postgres), context.get(Tls)
-    if (tls := tls_for("sql", files.postgres_certificate, files.postgres_key)) is not None:
+    if (tls := load_listener_tls("sql", files.postgres_certificate, files.postgres_key)) is not None:
         context.workers.add(tls)
     credentials = ControlCredentials(meta.view, meta.freshness, context.keyring())
     session_context = SessionContext(
@@ -113,14 +113,14 @@ async def serving_postgres(context: FeatureContext) -> AsyncIterator[None]:
     )
     server = PostgresServer(session_context, context.middleware, options)
     async with AsyncExitStack() as stack:
-        stack.callback(meta.view.watch(server.accounts_changed, frozenset({Part.USERS, Part.API_TOKENS})))
+        stack.callback(meta.view.watch(server.on_accounts_changed, frozenset({Part.USERS, Part.API_TOKENS})))
         stack.push_async_callback(lambda: server.stop(context.drain_seconds()))
         await server.start()
         yield
 
 
 def _find_defaults_version(context: FeatureContext) -> int:
-    upgrades = Records(UPGRADES, Upgrade, meta=context.meta, clock=context.clock).known(context.meta.view)
+    upgrades = Records(UPGRADES, Upgrade, meta=context.meta, clock=context.clock).read_local(context.meta.view)
     return choose_defaults_version(upgrades[-1].value if upgrades else None, context.meta.version(CONTROL_GROUP))
 
 

@@ -12,7 +12,7 @@ from dwd.api.rest.core.models import Document, RequestBody
 from dwd.features.sql.core import answers
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import Encoding, Mode, Statement, Value
-from dwd.features.sql.core.typed_values import TYPES, typed_value
+from dwd.features.sql.core.typed_values import TYPES, parse_typed_value
 
 PAGE_ROWS_MAX = 100_000
 
@@ -99,7 +99,7 @@ def _parse_value(name: str, given: object) -> Value:
         case list():
             return tuple(_parse_value(name, item) for item in given)
         case {"type": str(kind), "value": str(text)} if isinstance(given, dict) and len(given) == 2:
-            return typed_value(name, kind, text)
+            return parse_typed_value(name, kind, text)
         case _:
             hint = 'write a typed value like {"type": "date", "value": "2026-03-01"}, with the value as a string'
             raise Failure.INVALID_PARAMETER.error(f"parameter {name[:64]!r} is not a valid value", hint=hint)

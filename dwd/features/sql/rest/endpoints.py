@@ -19,7 +19,7 @@ from dwd.features.sql.ports import Queries
 from dwd.features.sql.rest.callers import token_requester
 from dwd.features.sql.rest.documents import SqlPage, SqlQuery
 from dwd.features.sql.rest.pages import AGE_SECONDS_MAX, KEPT_SECONDS, RESULT_BYTES_MAX, Pages
-from dwd.features.sql.rest.streams import streamed
+from dwd.features.sql.rest.streams import stream_result
 from dwd.net.middleware.request import Effect
 from dwd.objects.access.token_scopes import Need, roles_for
 
@@ -93,12 +93,12 @@ def sql_endpoints(queries: Queries, authenticator: Authenticator, pages: Pages) 
             async with answer as parts:
                 page = await pages.first(parts, exchange.request, options.page_rows, accesses.values())
                 return Reply(headers=headers, body=page)
-        stream = streamed(answer, exchange, arrow=kind == ARROW)
+        stream = stream_result(answer, exchange, arrow=kind == ARROW)
         await anext(stream)
         return Reply(headers=headers, stream=stream)
 
     async def fetch(exchange: Exchange) -> Reply:
-        page = await pages.next(exchange.variables["cursor"], exchange.request)
+        page = await pages.next_page(exchange.variables["cursor"], exchange.request)
         return Reply(headers={"Content-Type": JSON, **_NO_CACHE}, body=page)
 
     return Endpoint(operation=RUN, handle=run), Endpoint(operation=FETCH, handle=fetch, effect=Effect.QUERY)

@@ -104,7 +104,7 @@ class Pages:
             self._keep(name, result)
         return page
 
-    async def next(self, cursor: str, request: Request) -> bytes:
+    async def next_page(self, cursor: str, request: Request) -> bytes:
         """Returns the page that a cursor names. Raises NotFound sql.no_such_cursor, and PermissionDenied."""
         name, _, digits = cursor.partition("-")
         result, start = self._kept.get(name), parse_number(digits)

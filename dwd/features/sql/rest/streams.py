@@ -23,7 +23,7 @@ PIECE_BYTES = MIB
 """This much is encrypted and written in one turn of the event loop. A single row can be far larger."""
 
 
-async def streamed(answer: Answer, exchange: Exchange, *, arrow: bool) -> AsyncGenerator[Buffer, None]:
+async def stream_result(answer: Answer, exchange: Exchange, *, arrow: bool) -> AsyncGenerator[Buffer, None]:
     """Yields an empty chunk once the HTTP status can be sent, and then the body. Earlier errors are raised."""
     opening, begun = b"", False
     try:

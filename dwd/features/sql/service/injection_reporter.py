@@ -60,7 +60,7 @@ class InjectionReporter:
         self._events: dict[str, RecordEvent] = {}
         """Each user's event that the control group does not have yet."""
 
-    def leaves_alone(self, request: Request) -> bool:
+    def is_exempt(self, request: Request) -> bool:
         """Returns whether the allow-list of intrusion detection exempts the caller from this detector."""
         caller = Subject(who=request.who, credential=request.credential, place=cidrs_of(request.address)[0])
         return is_allowed(self._allowances(), Detector.SQL_INJECTION, caller, self._clock.unix_ms())

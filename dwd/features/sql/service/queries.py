@@ -25,7 +25,7 @@ from dwd.base.ids import NodeId
 from dwd.base.settings.declaration import Stored
 from dwd.base.units import format_bytes
 from dwd.features.sql.core.answers import Batch, Head, Part, Summary
-from dwd.features.sql.core.errors import Failure, sqlstate, stopping
+from dwd.features.sql.core.errors import Failure, shutting_down_error, sqlstate
 from dwd.features.sql.core.findings import InjectionFinding
 from dwd.features.sql.core.penalties import PAUSE_SECONDS_MAX, Penalties
 from dwd.features.sql.core.statements import Mode, Statement
@@ -36,7 +36,7 @@ from dwd.features.sql.service.injection_reporter import InjectionReporter
 from dwd.features.sql.service.open_query import OpenQuery
 from dwd.features.sql.service.query_queue import QueryQueue
 from dwd.features.sql.service.settings import WatchAction
-from dwd.features.sql.service.shapes import first_word_of, shape_of
+from dwd.features.sql.service.shapes import first_word_of, redact_statement
 from dwd.features.sql.service.unsent import EVICTED, UnsentRows
 from dwd.features.sql.service.usage import Usage
 from dwd.net.middleware.chain import Middleware
@@ -93,26 +93,26 @@ class QueryService:
 
     @asynccontextmanager
     async def run(self, requester: Requester, statement: Statement) -> AsyncIterator[AsyncIterator[Part]]:
-        request = requester.request.next(ACTION, Effect.QUERY)
+        request = requester.request.create_sibling(ACTION, Effect.QUERY)
         entry = Entry(
             id=request.id,
             user=request.who,
             door=request.door.value,
             address=request.address,
-            shape=shape_of(statement.text, parsed=False),
+            shape=redact_statement(statement.text, parsed=False),
             began_unix_ms=self._clock.unix_ms(),
         )
         run = OpenQuery(replace(requester, request=request), statement, entry, self._clock.monotonic())
         task = self._open[run] = self._tasks.spawn(self._run_and_record(run), name="query")
         try:
-            async with aclosing(self._unsent.parts_of(run)) as parts:
+            async with aclosing(self._unsent.track_parts(run)) as parts:
                 yield parts
         finally:
             if not task.done():
                 run.stop(Failure.CANCELLED.error("the client abandoned the query"))
                 await asyncio.wait({task})
 
-    async def messages(
+    async def stream_messages(
         self, requester: Requester, statement: Statement, split: Callable[[Part], Iterable[T]]
     ) -> AsyncGenerator[T, None]:
         """Runs a query for a handler whose task must not be canceled, because its client would not notice.
@@ -130,7 +130,7 @@ class QueryService:
                             await outbox.join()
                 outbox.put_nowait(None)
             except asyncio.CancelledError as cause:
-                outbox.put_nowait(Failure.BUSY.error(EVICTED) if EVICTED in cause.args else stopping())
+                outbox.put_nowait(Failure.BUSY.error(EVICTED) if EVICTED in cause.args else shutting_down_error())
             except Exception as error:  # noqa: BLE001 - the handler raises it
                 outbox.put_nowait(_to_client_error(error, requester.request.id).with_traceback(None))
 
@@ -145,11 +145,11 @@ class QueryService:
             task.cancel()
             await asyncio.wait({task})
 
-    def under_way(self) -> list[Entry]:
+    def list_open(self) -> list[Entry]:
         """Returns the queries that wait or run."""
         return [replace(run.entry, seconds=self._clock.monotonic() - run.began) for run in self._open]
 
-    def readings(self) -> list[tuple[float, dict[str, str]]]:
+    def gauge_readings(self) -> list[tuple[float, dict[str, str]]]:
         """Feeds the gauge of open queries."""
         running = self._slots.running
         return [(running, {"state": State.RUNNING.value}), (len(self._open) - running, {"state": State.WAITING.value})]
@@ -165,7 +165,7 @@ class QueryService:
 
     async def _run_and_record(self, run: OpenQuery) -> None:
         trace = sampling.begin_request(self._clock)
-        outcome: Summary | DwError = stopping()
+        outcome: Summary | DwError = shutting_down_error()
         try:
             async with run.stoppable():
                 outcome = await self._answer(run)
@@ -175,7 +175,9 @@ class QueryService:
             del self._open[run]
             run.end(outcome)
             self._record(run, outcome)
-            telemetry.ended(run.entry, trace, own_fault=not isinstance(outcome, (Summary, Busy, *_CLIENT_ERRORS)))
+            telemetry.record_finished(
+                run.entry, trace, own_fault=not isinstance(outcome, (Summary, Busy, *_CLIENT_ERRORS))
+            )
 
     async def _answer(self, run: OpenQuery) -> Summary:
         await self._check_may_continue(run)
@@ -185,7 +187,7 @@ class QueryService:
         try:
             waiting = tracing.begin("sql.wait")
             await self._delay(run.entry)
-            async with self._slots.held(run.entry.user, wait_seconds=settings.QUEUE_TIME.of(self._stored())):
+            async with self._slots.hold_slot(run.entry.user, wait_seconds=settings.QUEUE_TIME.of(self._stored())):
                 if waiting is not None:
                     waiting.end()
                 with tracing.span("sql.run"):
@@ -206,8 +208,8 @@ class QueryService:
                     entry.rows = part.rows
                     return part
                 if isinstance(part, Head):
-                    entry.shape = shape_of(statement.text, parsed=True)
-                await run.hand(part)
+                    entry.shape = redact_statement(statement.text, parsed=True)
+                await run.hand_over(part)
                 if isinstance(part, Batch):
                     entry.rows += part.rows
         raise InvariantViolation("the engine finished a result without a summary")
@@ -255,7 +257,7 @@ class QueryService:
 
     def _handle_findings(self, run: OpenQuery, findings: tuple[InjectionFinding, ...]) -> None:
         techniques = run.entry.techniques = tuple(dict.fromkeys(item.technique for item in findings))
-        if not findings or self._injections.leaves_alone(run.requester.request):
+        if not findings or self._injections.is_exempt(run.requester.request):
             return
         answer, in_text = settings.ANSWER.of(self._stored()), any(not item.parameter for item in findings)
         refused = answer is WatchAction.REFUSE_ALL or (answer is WatchAction.REFUSE and in_text)
@@ -273,7 +275,7 @@ class QueryService:
             request.fail(outcome)
             entry.code, entry.state = outcome.code, State.REFUSED if request.refused else State.FAILED
             if outcome.code in _AFTER_PARSING:
-                entry.shape = shape_of(run.statement.text, parsed=True)
+                entry.shape = redact_statement(run.statement.text, parsed=True)
             elif outcome.code == Failure.SYNTAX.code:
                 entry.shape = first_word_of(entry.shape)
             if outcome.code == Failure.CANCELLED.code:
@@ -290,7 +292,9 @@ class QueryService:
     def _penalize(self, entry: Entry) -> None:
         if (allowed := settings.FAILURES.of(self._stored())) is not None:
             weight = INJECTION_WEIGHT if entry.code == Failure.INJECTION.code else 1
-            self._penalties.fail(entry.user, entry.address, self._clock.monotonic(), allowed=allowed, weight=weight)
+            self._penalties.record_failure(
+                entry.user, entry.address, self._clock.monotonic(), allowed=allowed, weight=weight
+            )
 
 
 def _to_client_error(error: Exception, query: str) -> DwError:

@@ -38,7 +38,7 @@ class QueryQueue:
         return sum(map(len, self._queues.values()))
 
     @asynccontextmanager
-    async def held(self, user: str, *, wait_seconds: float) -> AsyncIterator[None]:
+    async def hold_slot(self, user: str, *, wait_seconds: float) -> AsyncIterator[None]:
         """Waits for the query's turn. Raises Busy sql.busy if the queue is full or the wait times out."""
         own = len(self._queues.get(user, ()))
         if own >= USER_WAITING_MAX or self.waiting >= (CROWDED if own else WAITING_MAX):

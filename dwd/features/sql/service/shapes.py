@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from dwd.base.remarks import without_secrets
-from dwd.features.sql.guard.tokens import Kind, tokens
+from dwd.features.sql.guard.tokens import Kind, tokenize
 
 SHAPE_CHARACTERS_MAX = 1_000
 READ_CHARACTERS_MAX = 4_000
@@ -24,7 +24,7 @@ _STATEMENT = re.compile(
 """Matches the leading keyword of a redacted SQL statement."""
 
 
-def shape_of(text: str, *, parsed: bool) -> str:
+def redact_statement(text: str, *, parsed: bool) -> str:
     """Returns the text with its literals and comments masked.
 
     Unless it was `parsed`, the result ends at the first quote, because a stray quote would expose strings as code. Text
@@ -33,7 +33,7 @@ def shape_of(text: str, *, parsed: bool) -> str:
     text = text.lstrip()  # spaces stand for the earlier statements of a text
     pieces: list[str] = []
     end, whole = 0, len(text) <= READ_CHARACTERS_MAX
-    for token in tokens(text[:READ_CHARACTERS_MAX]):
+    for token in tokenize(text[:READ_CHARACTERS_MAX]):
         glued = token.start == end
         # The rest of a number such as 0x1f is a word to the lexer.
         if not (glued and token.kind is Kind.WORD and pieces[-1:] == [_MASKS[Kind.NUMBER]]):

@@ -28,7 +28,7 @@ _SECONDS = histogram(
 )
 
 
-def ended(entry: Entry, trace: Recording | None, *, own_fault: bool) -> None:
+def record_finished(entry: Entry, trace: Recording | None, *, own_fault: bool) -> None:
     """Counts a finished query and ends its trace. `own_fault` marks a server-side failure."""
     _QUERIES.add(1, door=entry.door, outcome=entry.state.value)
     if entry.state is State.DONE:

@@ -45,7 +45,7 @@ class UnsentRows:
         self._held: list[_Held] = []
         """The unsent batches, oldest first."""
 
-    async def parts_of(self, query: OpenQuery) -> AsyncGenerator[Part, None]:
+    async def track_parts(self, query: OpenQuery) -> AsyncGenerator[Part, None]:
         """Yields the parts of a query. It stops the query with Busy where there is no room for a batch."""
         user = query.entry.user
         async with aclosing(query.parts()) as parts:

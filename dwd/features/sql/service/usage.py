@@ -75,7 +75,7 @@ class Usage:
         day = self._format_day()
         if (rows := self._copy.records(f"{KIND}/{day}/")) is not self._summed:
             self._summed, self._elsewhere = rows, Counter()
-            for record in self._records.known(self._copy, f"{day}/"):
+            for record in self._records.read_local(self._copy, f"{day}/"):
                 if not self._is_own(record.name):
                     self._elsewhere.update({name: use.scanned_bytes for name, use in record.value.users.items()})
         users = self._own[day].users if day in self._own else {}

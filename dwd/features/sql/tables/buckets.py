@@ -6,12 +6,12 @@ from collections.abc import AsyncGenerator, Iterable
 
 from dwd.base.limits import CALL_SECONDS
 from dwd.features.sql.core.pages import Row
-from dwd.features.sql.core.ranges import holds
+from dwd.features.sql.core.ranges import ranges_contain
 from dwd.features.sql.core.scans import Scan
 from dwd.features.sql.tables.rights import USAGE, Right, ScanGuard
 from dwd.meta.usage import usage
 from dwd.objects.access.actions import Action
-from dwd.objects.authorisation import visit
+from dwd.objects.authorisation import load_bucket_access
 from dwd.objects.bucket_listing import own_buckets
 from dwd.objects.context import Context
 from dwd.objects.values import BucketInfo
@@ -34,10 +34,10 @@ async def bucket_rows(context: Context, access: ScanGuard, scan: Scan) -> AsyncG
         page = [
             bucket
             for bucket in buckets[start : start + PAGE_BUCKETS]
-            if access.reaches(bucket.name) and holds(names, bucket.name)
+            if access.reaches(bucket.name) and ranges_contain(names, bucket.name)
         ]
         for info in page if actions else ():
-            bucket_access = await visit(context, access.caller, info.name, deadline=deadline)
+            bucket_access = await load_bucket_access(context, access.caller, info.name, deadline=deadline)
             for action in actions:
                 bucket_access.require(action)
         sums = {info.name: dict.fromkeys(USAGE, 0) for info in page}

@@ -11,7 +11,15 @@ from dwd.base.errors import Conflict, DwError, NotFound, PermissionDenied, Versi
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.work import Work
 from dwd.features.sql.core.pages import BETWEEN, NULL, join_page
-from dwd.features.sql.core.ranges import ALL, Range, Ranges, beginning, common, holds, united
+from dwd.features.sql.core.ranges import (
+    ALL,
+    Range,
+    Ranges,
+    intersect_ranges,
+    merge_ranges,
+    prefix_range,
+    ranges_contain,
+)
 from dwd.features.sql.core.scans import Case, Scan
 from dwd.features.sql.core.tables import OBJECT_VERSIONS
 from dwd.features.sql.files.throttle import ReadThrottle
@@ -21,13 +29,13 @@ from dwd.meta.range_scan import PAGE_BYTES, next_page
 from dwd.net.keys.data_keys import FORMAT, Scheme
 from dwd.net.middleware.request import Request
 from dwd.objects.access.actions import Action
-from dwd.objects.authorisation import BucketAccess, visit
+from dwd.objects.authorisation import BucketAccess, load_bucket_access
 from dwd.objects.bucket_listing import own_buckets
 from dwd.objects.consistency import begin_listing, require_listable
-from dwd.objects.context import ROWS_A_PIECE, Context, bucket_row, upgrade_under_way
+from dwd.objects.context import ROWS_A_PIECE, Context, bucket_row, upgrade_pending_error
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.encryption import EncryptionMode
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 FIRST_PAGE_ROWS = 1_024
 _FACTS = {fact.name.lower(): fact for fact in ObjectFact} | {"encryption": ObjectFact.SEALING}
@@ -68,11 +76,11 @@ class ObjectScan:
     async def pages(self) -> AsyncGenerator[bytes, None]:
         """Yields encoded pages. Raises PermissionDenied at the first range or object that the caller may not see."""
         for bucket in await self._buckets():
-            cases = [case for case in self._scan.filter if holds(case.get("bucket", ALL), bucket)]
-            for keys in united(key_range for case in cases for key_range in _keys_of(case)):
+            cases = [case for case in self._scan.filter if ranges_contain(case.get("bucket", ALL), bucket)]
+            for keys in merge_ranges(key_range for case in cases for key_range in _keys_of(case)):
                 query: ScanObjects | None = await self._admit_range(bucket, keys)
                 name = (self._scan.table, bucket, keys.prefix, *self._scan.columns)
-                self._access.remember(name, partial(self._admit_range, bucket, keys))
+                self._access.register_access(name, partial(self._admit_range, bucket, keys))
                 while query is not None:
                     page, query = await self._page(query, keys.prefix)
                     if page.rows:
@@ -87,7 +95,7 @@ class ObjectScan:
                     await bucket_row(self._context, name, deadline=self._deadline())
                 names.add(name)
         wanted = self._scan.ranges("bucket")
-        return sorted(name for name in names if holds(wanted, name))
+        return sorted(name for name in names if ranges_contain(wanted, name))
 
     async def _admit_range(self, bucket: str, keys: Range) -> ScanObjects:
         """Authorizes the listing and each further permission for the whole prefix, and returns the first query."""
@@ -122,7 +130,7 @@ class ObjectScan:
         )
 
     async def _authorize(self, bucket: str, prefix: str) -> BucketAccess:
-        access = await visit(self._context, self._access.caller, bucket, deadline=self._deadline())
+        access = await load_bucket_access(self._context, self._access.caller, bucket, deadline=self._deadline())
         # All three are set, so that no parameter of the query's own request is mistaken for a listing's.
         conditions = {"s3:prefix": (prefix,), "s3:delimiter": (), "s3:max-keys": ()}
         access.require(Action.LIST_BUCKET_VERSIONS if self._versions else Action.LIST_BUCKET, said=conditions)
@@ -135,15 +143,15 @@ class ObjectScan:
         access = await self._authorize(query.bucket, prefix)
         checks_each_row = access.rules is not None and bool(self._guarded)
         try:
-            async with self._throttle.turn(PAGE_BYTES, query=id(self._access)) as allowed:
+            async with self._throttle.take_turn(PAGE_BYTES, query=id(self._access)) as allowed:
                 limit = min(query.limit, ROWS_MAX * allowed // PAGE_BYTES)
                 query = replace(
                     query, facts=self._facts + (_AUTHORIZATION_FACTS if checks_each_row else ()), limit=limit
                 )
                 page, following = await next_page(self._context.meta, query, deadline=self._deadline())
         except VersionRefused as error:
-            raise upgrade_under_way() from error
-        if checks_each_row and page.rows and (refused := await in_turns(self._find_denial(access, page))):
+            raise upgrade_pending_error() from error
+        if checks_each_row and page.rows and (refused := await run_in_steps(self._find_denial(access, page))):
             right, key, denial = refused
             try:
                 async with self._access.passing(right, query.bucket, key):
@@ -186,7 +194,7 @@ def _keys_of(case: Case) -> Ranges:
     """Returns the key ranges to scan, narrowed by exact filters on the `prefix` column."""
     keys, prefixes = case.get("key", ALL), case.get("prefix", ALL)
     if all(bounds.is_point for bounds in prefixes):
-        return common(keys, united(beginning(bounds.first) for bounds in prefixes))
+        return intersect_ranges(keys, merge_ranges(prefix_range(bounds.first) for bounds in prefixes))
     return keys
 
 

@@ -8,9 +8,9 @@ from dataclasses import replace
 from enum import Enum, auto
 from typing import NamedTuple
 
-from dwd.api.admin.rpc.middleware.calls import call_of
+from dwd.api.admin.rpc.middleware.calls import build_request
 from dwd.api.admin.scopes import covers, scope_of_caller
-from dwd.api.plugins.access import PREFIX, denied
+from dwd.api.plugins.access import PREFIX, make_role_error
 from dwd.api.plugins.registry import METHODS
 from dwd.base.errors import PermissionDenied
 from dwd.features.sql.core.catalogue import Table
@@ -19,7 +19,7 @@ from dwd.features.sql.ports import Requester
 from dwd.meta.view import ControlView
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Audit, Request
-from dwd.objects.access.token_scopes import Need, reaches
+from dwd.objects.access.token_scopes import Need, covers_bucket
 from dwd.objects.values import Caller
 
 USAGE = ("object_count", "size", "stored_size")
@@ -55,7 +55,7 @@ OF_RIGHTS: Mapping[Right, Equivalent] = {
 """No admin method returns tags, so they are treated as object content."""
 
 
-def tables_of(requester: Requester, tables: Iterable[Table]) -> tuple[Table, ...]:
+def visible_tables(requester: Requester, tables: Iterable[Table]) -> tuple[Table, ...]:
     """Returns every table, without the columns that the caller could never read. `SELECT *` then works for them."""
     hidden: Mapping[str, tuple[str, ...]] = {}
     if requester.role is None:
@@ -79,15 +79,15 @@ class ScanGuard:
     def caller(self) -> Caller:
         return self._requester.caller
 
-    def remember(self, name: tuple[str, ...], judge: Callable[[], Awaitable[object]]) -> None:
-        self._requester.remember(name, judge)
+    def register_access(self, name: tuple[str, ...], judge: Callable[[], Awaitable[object]]) -> None:
+        self._requester.register_access(name, judge)
 
     async def check_again(self, request: Request) -> None:
         await self._middleware.check_again(request)
 
     def reaches(self, bucket: str) -> bool:
         """Returns whether the requester's scope includes anything in the bucket."""
-        return covers(self._scope, bucket) and reaches(self._requester.scopes, bucket)
+        return covers(self._scope, bucket) and covers_bucket(self._requester.scopes, bucket)
 
     @asynccontextmanager
     async def passing(
@@ -95,11 +95,11 @@ class ScanGuard:
     ) -> AsyncIterator[Request]:
         """Checks and records the enclosed work, at least at the level `audit`. Raises the middleware's errors."""
         requester, (method, action, need) = self._requester, OF_RIGHTS[right]
-        request = call_of(requester.request, method)
+        request = build_request(requester.request, method)
         request.bucket, request.key, request.audit, request.whole = bucket, prefix, audit, requester.request
         if requester.role is None:
             request.action = action
-        async with self._middleware.passing(request):
+        async with self._middleware.wrap_request(request):
             if requester.role is not None:
                 self._require_role(method, "do this")
             if bucket:
@@ -108,9 +108,9 @@ class ScanGuard:
 
     async def authorize(self, table: str, method: str) -> None:
         """Authorizes and audits a scan of an `OperatorTable` as a call of `method`."""
-        request = call_of(self._requester.request, method)
+        request = build_request(self._requester.request, method)
         request.target, request.whole = table, self._requester.request
-        async with self._middleware.passing(request):
+        async with self._middleware.wrap_request(request):
             self._require_role(method, f"read the table {table}")
 
     def may_inspect(self, method: str) -> bool:
@@ -123,4 +123,4 @@ class ScanGuard:
             hint = "users can query the tables objects, object_versions and buckets"
             raise PermissionDenied("access.role", f"only operators are allowed to {what}", hint=hint)
         if role not in roles:
-            raise denied(role, f"is not allowed to {what}", roles)
+            raise make_role_error(role, f"is not allowed to {what}", roles)

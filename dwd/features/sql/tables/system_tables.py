@@ -10,7 +10,7 @@ from dwd.features.context import FeatureContext
 from dwd.features.sql.api.repair_history import repair_rows
 from dwd.features.sql.core import tables
 from dwd.features.sql.core.catalogue import Table
-from dwd.features.sql.core.pages import Row, page_of
+from dwd.features.sql.core.pages import Row, encode_page
 from dwd.features.sql.core.scans import OperatorTable, Scan, decode_scan
 from dwd.features.sql.files.throttle import ReadThrottle
 from dwd.features.sql.points import SQL_TABLES
@@ -18,8 +18,8 @@ from dwd.features.sql.ports import Requester
 from dwd.features.sql.tables.buckets import bucket_rows
 from dwd.features.sql.tables.events import event_rows
 from dwd.features.sql.tables.objects import ObjectScan
-from dwd.features.sql.tables.rights import ScanGuard, tables_of
-from dwd.runtime.turns import in_turns
+from dwd.features.sql.tables.rights import ScanGuard, visible_tables
+from dwd.runtime.turns import run_in_steps
 
 PAGE_ROWS = 1_000
 
@@ -40,12 +40,12 @@ class SystemTables:
     """Implements `Tables`."""
 
     def __init__(self, context: FeatureContext, throttle: ReadThrottle, requester: Requester) -> None:
-        self.tables = tables_of(requester, all_tables())
+        self.tables = visible_tables(requester, all_tables())
         """The tables in the caller's catalog."""
         self._context, self._throttle, self._operator_tables = context, throttle, operator_tables()
         self._access = ScanGuard(context.meta.view, context.middleware, requester)
 
-    def unreadable(self) -> list[str]:
+    def list_unreadable(self) -> list[str]:
         return [name for name, table in self._operator_tables.items() if not self._access.may_inspect(table.method)]
 
     async def scan(self, request: bytes) -> AsyncGenerator[bytes, None]:
@@ -68,5 +68,5 @@ class SystemTables:
         async with aclosing(batches):
             async for batch in batches:
                 rows = iter(batch)
-                while page := await in_turns(page_of(islice(rows, PAGE_ROWS), scan.columns)):
+                while page := await run_in_steps(encode_page(islice(rows, PAGE_ROWS), scan.columns)):
                     yield page

@@ -61,10 +61,10 @@ class Daemon:
         for lane in lanes:
             self._lanes.put(lane)
 
-    def has_order(self) -> bool:
+    def has_task(self) -> bool:
         return bool(select.select([self._line], [], [], 0)[0])
 
-    def order(self) -> WorkerTask:
+    def receive_task(self) -> WorkerTask:
         _, _, length = _read_header(self._line)
         # nosemgrep: eval - the daemon can already do all that this process can
         order: WorkerTask = pickle.loads(_read_exactly(self._line, length))  # noqa: S301 - as above

@@ -52,11 +52,11 @@ def connect(files: FoundFiles, spills: Spills) -> duckdb.DuckDBPyConnection:
     return connection
 
 
-def lock(
+def apply_limits_and_lock(
     connection: duckdb.DuckDBPyConnection, spills: Spills, limits: Limits, dialect: Dialect = Dialect.DUCKDB
 ) -> None:
     """Sets the limits of one query. No setting can be changed afterwards."""
-    spills.allow(limits.temporary_bytes)
+    spills.reset_for_query(limits.temporary_bytes)
     connection.execute("SET memory_limit = ?", [f"{int(limits.memory_bytes * ACCOUNTED_SHARE)}B"])
     connection.execute("SET max_temp_directory_size = ?", [f"{limits.temporary_bytes}B"])
     connection.execute("SET threads = ?", [limits.threads])

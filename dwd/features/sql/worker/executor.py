@@ -19,7 +19,7 @@ from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.frames import FRACTION_WHOLE, Kind
 from dwd.features.sql.core.statements import Mode, Value
 from dwd.features.sql.worker.encoders.choice import encoder_for
-from dwd.features.sql.worker.failures import advised_of_columns, explained
+from dwd.features.sql.worker.failures import add_column_hint, translate_failure
 from dwd.features.sql.worker.postgres.copy_rows import copy_encoder
 from dwd.features.sql.worker.query import Query
 
@@ -51,7 +51,7 @@ class Compiled:
     """Whether columns were inferred from a sample, so that other files may have more."""
 
 
-def answer(query: Query, compiled: Compiled) -> None:
+def execute_query(query: Query, compiled: Compiled) -> None:
     with _report_progress(query):
         plan = _run(query, compiled)
     query.daemon.tell(Kind.DONE, plan.encode())
@@ -89,7 +89,7 @@ def _bind(query: Query, compiled: Compiled) -> DuckDBPyRelation:
         # nosemgrep: sql-from-values - the caller's own statement, which the guard has checked
         return query.connection.sql(compiled.text, params=dict(compiled.values))
     except (duckdb.BinderException, duckdb.CatalogException) as error:
-        failure, origin = explained(error, query.limits)
+        failure, origin = translate_failure(error, query.limits)
         if origin:
             raise
     # A relation's error has no position, so EXPLAIN is run to get one.
@@ -99,7 +99,7 @@ def _bind(query: Query, compiled: Compiled) -> DuckDBPyRelation:
         if offset := _OFFSET.search(str(error)):
             failure.fields["position"] = compiled.position(int(offset[1]) - len("EXPLAIN "))
     if failure.code == Failure.NO_SUCH_COLUMN.code:
-        failure = advised_of_columns(failure, query.statement.text, compiled.table_columns)
+        failure = add_column_hint(failure, query.statement.text, compiled.table_columns)
         if compiled.sampled:
             failure.hint += " (if only some files have the column, set union_by_name => true)"
     raise failure

@@ -65,7 +65,7 @@ _CODING_ERRORS = (ImportError, AttributeError, NameError)
 """Exceptions whose messages are safe to log because they describe only code. Others may quote data."""
 
 
-def explained(error: Exception, limits: Limits) -> tuple[DwError, str]:
+def translate_failure(error: Exception, limits: Limits) -> tuple[DwError, str]:
     """Returns the error for the caller and, if it is a bug, its origin for the log."""
     if isinstance(error, DwError) and error.code in CODES:
         return error, ""
@@ -82,7 +82,7 @@ def explained(error: Exception, limits: Limits) -> tuple[DwError, str]:
     return Failure.INTERNAL.error("the query failed with an internal error"), _describe_origin(error, kind)
 
 
-def advised_of_columns(error: DwError, text: str, columns: Iterable[str]) -> DwError:
+def add_column_hint(error: DwError, text: str, columns: Iterable[str]) -> DwError:
     """Improves sql.no_such_column. DuckDB's candidates lack the `columns` of system tables that are not scanned."""
     message, _, candidates = error.message.partition("\n")
     name, offset = "".join(_LAST_NAME.findall(message)[-1:]), position(error)

@@ -24,7 +24,7 @@ _READ_BY_DUCKDB = ("/proc/self/cgroup", "/sys/fs/cgroup")
 """DuckDB reads its resource limits from these paths, and fails if they exist but are unreadable."""
 
 
-def is_offered() -> bool:
+def is_available() -> bool:
     """Returns whether the kernel has Landlock and lets this process use it. It applies no restriction."""
     return bool(_probe_rights(0))
 

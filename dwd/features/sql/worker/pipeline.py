@@ -13,18 +13,18 @@ from dwd.features.sql.core.frames import Findings, Kind, Protection, Ready
 from dwd.features.sql.core.statements import Dialect, Limits, Statement
 from dwd.features.sql.guard.check import check
 from dwd.features.sql.guard.checked import Checked
-from dwd.features.sql.guard.watch import inspect
+from dwd.features.sql.guard.watch import detect_injections
 from dwd.features.sql.worker import database, sandbox
 from dwd.features.sql.worker.coercion import with_exact_parameters
 from dwd.features.sql.worker.daemon import Daemon
-from dwd.features.sql.worker.executor import Compiled, answer
-from dwd.features.sql.worker.failures import explained
+from dwd.features.sql.worker.executor import Compiled, execute_query
+from dwd.features.sql.worker.failures import translate_failure
 from dwd.features.sql.worker.files.binding import bind_files, options_hint
 from dwd.features.sql.worker.files.system import FoundFiles
 from dwd.features.sql.worker.numbers import require_exact
 from dwd.features.sql.worker.postgres.introspection import check_with_introspection
-from dwd.features.sql.worker.postgres.parameter_types import inferred_types, with_types
-from dwd.features.sql.worker.postgres.translation.translator import Position, translated
+from dwd.features.sql.worker.postgres.parameter_types import cast_parameters, infer_parameter_types
+from dwd.features.sql.worker.postgres.translation.translator import Position, translate_query
 from dwd.features.sql.worker.query import Query
 from dwd.features.sql.worker.spills import Spills
 from dwd.features.sql.worker.tables.binding import bind_tables
@@ -48,14 +48,14 @@ def serve_one_query(state: WorkerState, protections: frozenset[Protection]) -> N
     daemon, connection, limits = state.daemon, state.connection, Limits()
     try:
         daemon.tell(Kind.READY, to_json(Ready(process=os.getpid(), protections=protections)))
-        if not daemon.has_order():
+        if not daemon.has_task():
             _warm_up(connection)
-        task = daemon.order()
+        task = daemon.receive_task()
         limits = task.limits
-        sandbox.limit(limits)
+        sandbox.set_resource_limits(limits)
         if zone := task.statement.settings.get("timezone"):
             connection.execute("SET GLOBAL TimeZone = ?", [zone])
-        database.lock(connection, state.spills, limits, task.statement.semantics)
+        database.apply_limits_and_lock(connection, state.spills, limits, task.statement.semantics)
         query = Query(
             connection=connection,
             files=state.files,
@@ -64,21 +64,21 @@ def serve_one_query(state: WorkerState, protections: frozenset[Protection]) -> N
             catalogue=task.catalogue,
             limits=limits,
         )
-        answer(query, compiled(query))
+        execute_query(query, compile_query(query))
     except Exception as error:  # noqa: BLE001 - the caller is told of every kind
-        daemon.fail(*explained(error, limits))
+        daemon.fail(*translate_failure(error, limits))
 
 
 def _warm_up(connection: duckdb.DuckDBPyConnection) -> None:
     """Runs a sample query while idle, to trigger the copy-on-write faults that every query causes."""
-    inspect(_SAMPLE)
+    detect_injections(_SAMPLE)
     check(_SAMPLE, Catalogue())
     connection.execute("SELECT count(*), sum(n * 2) FROM range(2) t(n) WHERE n::VARCHAR < ?", ["1"]).to_arrow_table()
 
 
-def compiled(query: Query) -> Compiled:
+def compile_query(query: Query) -> Compiled:
     """Scans the statement for SQL injection, validates it, and binds everything that it references."""
-    query.daemon.tell(Kind.FINDINGS, to_json(Findings(findings=inspect(query.statement))))
+    query.daemon.tell(Kind.FINDINGS, to_json(Findings(findings=detect_injections(query.statement))))
     if query.statement.dialect is Dialect.POSTGRES:
         checked, position = check_with_introspection(query)
     else:
@@ -86,12 +86,12 @@ def compiled(query: Query) -> Compiled:
         position = checked.position
     query.daemon.options_hint = options_hint(checked)
     sampled = bind_files(query, checked)
-    if types := inferred_types(query, checked):
-        checked, position = with_types(checked, position, types)
+    if types := infer_parameter_types(query, checked):
+        checked, position = cast_parameters(checked, position, types)
     finish = partial(_finish_compiling, query, {name: kind.name for name, kind in types.items()}, sampled=sampled)
     if query.statement.semantics is not Dialect.POSTGRES:
         return finish(checked, position)
-    return finish(*translated(query.connection, checked, position))
+    return finish(*translate_query(query.connection, checked, position))
 
 
 def _finish_compiling(

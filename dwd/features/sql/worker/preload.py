@@ -21,9 +21,9 @@ from dwd.features.sql.core.frames import Failed, Found, Ready
 from dwd.features.sql.core.statements import Encoding, Limits, Statement
 from dwd.features.sql.worker import database
 from dwd.features.sql.worker.daemon import Daemon
-from dwd.features.sql.worker.executor import answer
+from dwd.features.sql.worker.executor import execute_query
 from dwd.features.sql.worker.files.system import FoundFiles
-from dwd.features.sql.worker.pipeline import compiled
+from dwd.features.sql.worker.pipeline import compile_query
 from dwd.features.sql.worker.query import Query
 from dwd.features.sql.worker.spills import Spills
 
@@ -79,4 +79,4 @@ def _rehearse() -> None:
                 catalogue=Catalogue(),
                 limits=Limits(),
             )
-            answer(query, compiled(query))
+            execute_query(query, compile_query(query))

@@ -50,7 +50,7 @@ _NUMBER, _ARCHITECTURE, _FIRST_ARGUMENT = 0, 4, 16
 _ALLOW, _FAIL = 0x7FFF_0000, 0x5_0000
 
 
-def leave_network() -> bool:
+def isolate_network() -> bool:
     """Moves this process into a network without interfaces. Returns whether the kernel allowed it."""
     if _succeeds(lambda: call("unshare", _NEW_NETWORK)):
         return True
@@ -85,7 +85,7 @@ def enter(directory: Path, descriptors: Collection[int], *, low_priority: bool) 
     return protections
 
 
-def limit(limits: Limits) -> None:
+def set_resource_limits(limits: Limits) -> None:
     """Sets generous kernel limits as a backstop, in case the daemon enforces the exact limits too late."""
     _lower_limit(resource.RLIMIT_DATA, 2 * limits.memory_bytes + UNTOUCHED_BYTES)
     _lower_limit(resource.RLIMIT_FSIZE, 2 * limits.temporary_bytes)

@@ -40,12 +40,12 @@ class Spills(AbstractFileSystem):  # type: ignore[misc]
     def __init__(self, fail: Callable[[DwError], NoReturn]) -> None:
         super().__init__()
         self._fail = fail
-        self.allow(0)
+        self.reset_for_query(0)
         self._lock = threading.Lock()
         self._sizes: dict[str, int] = {}
         self._stored_bytes = self._nonce = 0
 
-    def allow(self, bytes_max: int) -> None:
+    def reset_for_query(self, bytes_max: int) -> None:
         """Sets the size limit and creates a fresh key, because all workers inherit this object. Call before writing."""
         self._bytes_max, self._cipher = bytes_max, AESGCM(os.urandom(32))
 

@@ -20,7 +20,7 @@ from dwd.base.errors import Busy, DeadlineExceeded, NotFound, Unavailable
 from dwd.base.ids import CONTROL_GROUP, JobId, job_name
 from dwd.base.migrations import Description
 from dwd.base.releases import Release, series_at
-from dwd.base.units import natural
+from dwd.base.units import natural_sort_key
 from dwd.base.version import VERSION
 from dwd.features.context import FeatureContext
 from dwd.features.upgrade.core.arguments import parse_spec
@@ -81,7 +81,7 @@ class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
     async def RehearseMigrations(
         self, request: pb.RehearseMigrationsRequest, context: Context
     ) -> pb.MigrationRehearsal:
-        return await rehearse(self._service.migrations)
+        return await run_migration_dry_run(self._service.migrations)
 
     async def _require_role(self, context: Context) -> None:
         """Requires the role for the upgrade's job, so that resuming cannot bypass the finalize role."""
@@ -105,8 +105,8 @@ async def list_migrations(engine: MigrationEngine, active: int) -> pb.ListMigrat
     return pb.ListMigrationsReply(release=VERSION, active_version=active, migrations=migrations)
 
 
-async def rehearse(engine: MigrationEngine) -> pb.MigrationRehearsal:
-    rehearsal = await engine.rehearse()
+async def run_migration_dry_run(engine: MigrationEngine) -> pb.MigrationRehearsal:
+    rehearsal = await engine.dry_run()
     return pb.MigrationRehearsal(
         groups=rehearsal.groups,
         rows=rehearsal.rows,
@@ -143,7 +143,7 @@ async def upgrade_status(context: FeatureContext, number: int) -> pb.UpgradeStat
     The summary always describes the current cluster, whichever upgrade is shown.
     """
     store, view = UpgradeStore(context.meta, context.clock), context.meta.view
-    nodes = sorted((await cluster_status(context)).nodes, key=lambda node: natural(node.name))
+    nodes = sorted((await cluster_status(context)).nodes, key=lambda node: natural_sort_key(node.name))
     upgrades, stale = await history(context)
     newest = upgrades[-1] if upgrades else None
     shown = next((upgrade for upgrade in upgrades if upgrade.number == number), None) if number else newest
@@ -164,9 +164,11 @@ async def upgrade_status(context: FeatureContext, number: int) -> pb.UpgradeStat
         stale=stale,
     )
     if shown is not None:
-        read_cached = partial(store.known_passages, view, shown.number)
+        read_cached = partial(store.read_cached_node_upgrades, view, shown.number)
         node_upgrades = (
-            read_cached() if stale else (await _read_fresh_or_cached(store.passages(shown.number), read_cached))[0]
+            read_cached()
+            if stale
+            else (await _read_fresh_or_cached(store.list_node_upgrades(shown.number), read_cached))[0]
         )
         reply.upgrade.CopyFrom(upgrade_info(shown))
         if shown is newest:
@@ -182,7 +184,7 @@ async def upgrade_status(context: FeatureContext, number: int) -> pb.UpgradeStat
 async def history(context: FeatureContext) -> tuple[list[Upgrade], bool]:
     """Returns the upgrades, the oldest first, and whether they may be stale."""
     store = UpgradeStore(context.meta, context.clock)
-    return await _read_fresh_or_cached(store.history(), partial(store.known, context.meta.view))
+    return await _read_fresh_or_cached(store.history(), partial(store.read_cached_history, context.meta.view))
 
 
 def upgrade_info(upgrade: Upgrade) -> pb.UpgradeInfo:

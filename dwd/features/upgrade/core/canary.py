@@ -55,10 +55,12 @@ class SoakCursor:
     """The bytes by which the canary's memory exceeded its largest peer's, at every `stride`th observation."""
     peer_bytes: int = 0
 
-    def after(self, snapshot: ClusterSnapshot, canary: str, *, seconds: float, now_ms: int) -> SoakCursor:
+    def with_observation(self, snapshot: ClusterSnapshot, canary: str, *, seconds: float, now_ms: int) -> SoakCursor:
         """Returns the cursor with one more observation of a responding canary, `seconds` after the last."""
         own = snapshot.nodes[canary]
-        peers = [node.memory_bytes for node in snapshot.nodes.values() if node.answers and node.release != own.release]
+        peers = [
+            node.memory_bytes for node in snapshot.nodes.values() if node.is_responding and node.release != own.release
+        ]
         peer_bytes = max(peers, default=self.peer_bytes or own.memory_bytes)
         stride, excess = self.stride, self.excess
         if self.looks % stride == 0:
@@ -77,7 +79,7 @@ class SoakCursor:
         )
 
 
-def restarted(watch: SoakCursor, uptime_seconds: float, now_ms: int) -> bool:
+def has_restarted(watch: SoakCursor, uptime_seconds: float, now_ms: int) -> bool:
     """Returns whether the daemon has started since the last observation, however long ago that was."""
     unseen_seconds = (now_ms - watch.seen_unix_ms) / 1000
     return bool(watch.looks) and uptime_seconds < max(watch.uptime_seconds, unseen_seconds - START_SLACK_SECONDS)
@@ -90,7 +92,7 @@ def child_fault(watch: SoakCursor, node: NodeSnapshot, now_ms: int) -> str:
     return f"its {node.child_failure}" if node.child_failure and is_recent else ""
 
 
-def leak(watch: SoakCursor) -> str:
+def describe_memory_leak(watch: SoakCursor) -> str:
     """Describes the canary's memory leak, or returns an empty string."""
     last = len(watch.excess) - 1
     if last < 4 or watch.excess[last] < EXCESS_BYTES_MIN + EXCESS_SHARE_MIN * watch.peer_bytes:
@@ -104,7 +106,7 @@ def leak(watch: SoakCursor) -> str:
     )
 
 
-def regression(served: Sequence[Served], canary: str) -> str:
+def describe_regression(served: Sequence[Served], canary: str) -> str:
     """Describes how the canary's error rate or latency is worse than its peers', or returns an empty string."""
     own, peers = (
         [stats for stats in served if stats.node == canary],
@@ -120,7 +122,7 @@ def regression(served: Sequence[Served], canary: str) -> str:
     return ""
 
 
-def evidence(served: Sequence[Served], canary: str, watch: SoakCursor) -> str:
+def summarize_soak(served: Sequence[Served], canary: str, watch: SoakCursor) -> str:
     """Summarizes the evidence on which the canary passed, and says if latency could not be compared."""
     requests = round(sum(stats.requests for stats in served if stats.node == canary))
     watched = format_duration(round(watch.seconds))

@@ -93,83 +93,89 @@ class Daemon:
     failed_over: bool = False
 
 
-def passed(check: Check, text: str) -> PreflightResult:
+def build_passed_result(check: Check, text: str) -> PreflightResult:
     return PreflightResult(check=check, passed=True, text=text)
 
 
-def failed(check: Check, faults: Sequence[str], hint: str, *, waivable: bool = True) -> PreflightResult:
+def build_failed_result(check: Check, faults: Sequence[str], hint: str, *, waivable: bool = True) -> PreflightResult:
     """Builds a failed result. `waivable` applies only to the checks in WAIVABLE."""
     more = f"; and {len(faults) - NAMED_MAX} more" if len(faults) > NAMED_MAX else ""
     text = "; ".join(faults[:NAMED_MAX]) + more
     return PreflightResult(check=check, passed=False, text=text, hint=hint, waivable=waivable and check in WAIVABLE)
 
 
-def unknown(check: Check, why: str) -> PreflightResult:
+def build_unknown_result(check: Check, why: str) -> PreflightResult:
     """Builds the result of a check that could not run. An unchecked quorum cannot be waived, because its risk is
     unknown.
     """
     hint = "check `dwctl cluster status`, then try again"
-    return failed(check, [f"the check could not run: {why}"], hint, waivable=check is not Check.QUORUM)
+    return build_failed_result(check, [f"the check could not run: {why}"], hint, waivable=check is not Check.QUORUM)
 
 
-def nodes(daemons: Sequence[Daemon]) -> PreflightResult:
+def check_nodes(daemons: Sequence[Daemon]) -> PreflightResult:
     if down := [daemon.name for daemon in daemons if not daemon.up]:
         hint = f"restart or remove the node; see `dwctl why {down[0]}`"
-        return failed(Check.NODES, [f"no response from {first_few(down)}"], hint)
+        return build_failed_result(Check.NODES, [f"no response from {first_few(down)}"], hint)
     if failed_over := [daemon.name for daemon in daemons if daemon.failed_over]:
         hint = f"fail it back with `dwctl failover node {failed_over[0]} --return`"
-        return failed(Check.NODES, [f"failed over: {first_few(failed_over)}"], hint)
-    return passed(Check.NODES, f"{len(daemons)} of {len(daemons)} nodes are up")
+        return build_failed_result(Check.NODES, [f"failed over: {first_few(failed_over)}"], hint)
+    return build_passed_result(Check.NODES, f"{len(daemons)} of {len(daemons)} nodes are up")
 
 
-def quorum(picture: SurvivalSnapshot) -> PreflightResult:
+def check_quorum(picture: SurvivalSnapshot) -> PreflightResult:
     """Checks that every group keeps quorum with any one node down.
 
     A failure can be waived only if the cluster is too small ever to pass.
     """
     analysis = LossAnalysis(picture)
-    if stopped := analysis.now().stopped:
+    if stopped := analysis.compute_current_margin().stopped:
         faults = [f"{group_name(group)} has no quorum" for group in stopped]
-        return failed(Check.QUORUM, faults, "see `dwctl raft status`", waivable=False)
-    fatal = analysis.fatal_to_groups(Goal.NODE)
+        return build_failed_result(Check.QUORUM, faults, "see `dwctl raft status`", waivable=False)
+    fatal = analysis.find_quorum_risks(Goal.NODE)
     if not fatal:
-        return passed(Check.QUORUM, "every group keeps quorum with any one node down")
+        return build_passed_result(Check.QUORUM, "every group keeps quorum with any one node down")
     faults = [
-        f"{group_name(group)} loses quorum without {analysis.named(Goal.NODE, node)}" for group, node in fatal.items()
+        f"{group_name(group)} loses quorum without {analysis.format_domain(Goal.NODE, node)}"
+        for group, node in fatal.items()
     ]
-    if fatal.keys() <= LossAnalysis(picture, mended=True).fatal_to_groups(Goal.NODE).keys():
-        return failed(Check.QUORUM, faults, "use at least three voters; with fewer, clients must wait during a restart")
-    return failed(Check.QUORUM, faults, "a voter is unhealthy: see `dwctl raft status`", waivable=False)
+    if fatal.keys() <= LossAnalysis(picture, mended=True).find_quorum_risks(Goal.NODE).keys():
+        return build_failed_result(
+            Check.QUORUM, faults, "use at least three voters; with fewer, clients must wait during a restart"
+        )
+    return build_failed_result(Check.QUORUM, faults, "a voter is unhealthy: see `dwctl raft status`", waivable=False)
 
 
-def survival(picture: SurvivalSnapshot, verdicts: Sequence[tuple[BucketGoal, GoalStatus]]) -> PreflightResult:
+def check_survival(picture: SurvivalSnapshot, verdicts: Sequence[tuple[BucketGoal, GoalStatus]]) -> PreflightResult:
     analysis = LossAnalysis(picture)
-    fatal = {scheme: analysis.fatal_to_blocks(Goal.NODE, scheme, picture.in_use) for scheme in picture.stock.blocks}
+    fatal = {scheme: analysis.find_fatal_domain(Goal.NODE, scheme, picture.in_use) for scheme in picture.stock.blocks}
     if lost := {scheme: node for scheme, node in fatal.items() if node is not None}:
         faults = [
-            f"blocks of {s.scheme} cannot be read without {analysis.named(Goal.NODE, n)}" for s, n in lost.items()
+            f"blocks of {s.scheme} cannot be read without {analysis.format_domain(Goal.NODE, n)}"
+            for s, n in lost.items()
         ]
-        return failed(
+        return build_failed_result(
             Check.SURVIVAL, faults, "see `dwctl topology tree`; reads of these blocks fail while that node restarts"
         )
-    if doubts := picture.stock.doubts():
-        return failed(Check.SURVIVAL, doubts, "wait for repair with `dwctl wait heal=done`")
+    if doubts := picture.stock.list_caveats():
+        return build_failed_result(Check.SURVIVAL, doubts, "wait for repair with `dwctl wait heal=done`")
     if missed := [(goal, verdict) for goal, verdict in verdicts if verdict.state is not GoalState.KEPT]:
         faults = [f"the goal of {goal.bucket} is {verdict.state}: {verdict.reason}" for goal, verdict in missed]
-        return failed(Check.SURVIVAL, faults, missed[0][1].remedy)
-    return passed(Check.SURVIVAL, "every block stays readable with any one node down, and every goal is met")
+        return build_failed_result(Check.SURVIVAL, faults, missed[0][1].remedy)
+    return build_passed_result(
+        Check.SURVIVAL, "every block stays readable with any one node down, and every goal is met"
+    )
 
 
-def jobs(live: Sequence[JobRow]) -> PreflightResult:
+def check_jobs(live: Sequence[JobRow]) -> PreflightResult:
     if blocking := [row for row in live if row.kind in UNINTERRUPTIBLE]:
         faults = [f"{job_name(row.job)} ({row.kind}) has not finished" for row in blocking]
-        return failed(
+        return build_failed_result(
             Check.JOBS, faults, f"wait for it with `dwctl job watch {job_name(blocking[0].job)}`, or cancel it"
         )
-    return passed(Check.JOBS, "no uninterruptible jobs are running")
+    return build_passed_result(Check.JOBS, "no uninterruptible jobs are running")
 
 
-def disk(disks: Mapping[str, Sequence[Disk]]) -> PreflightResult:
+def check_disk_space(disks: Mapping[str, Sequence[Disk]]) -> PreflightResult:
     """Checks that every disk has enough free space. `disks` is keyed by node name."""
     faults, log_unwritable = [], False
     for node, node_disks in disks.items():
@@ -183,14 +189,16 @@ def disk(disks: Mapping[str, Sequence[Disk]]) -> PreflightResult:
                 )
             log_unwritable |= usage.holds_log and (bool(usage.error) or not usage.free)
     if faults:
-        return failed(Check.DISK, faults, "free up space; `dwctl doctor` lists the disks", waivable=not log_unwritable)
+        return build_failed_result(
+            Check.DISK, faults, "free up space; `dwctl doctor` lists the disks", waivable=not log_unwritable
+        )
     least = min((usage.free for node_disks in disks.values() for usage in node_disks if usage.holds_log), default=0)
-    return passed(
+    return build_passed_result(
         Check.DISK, f"every disk has enough free space; the fullest data directory has {format_bytes(least)} free"
     )
 
 
-def certificates(credentials: Sequence[Credential]) -> PreflightResult:
+def check_certificates(credentials: Sequence[Credential]) -> PreflightResult:
     """Checks that no renewal is overdue, because a node with an expired certificate cannot rejoin after its restart."""
     if overdue := [cert for cert in credentials if cert.alarmed]:
         faults = [
@@ -198,18 +206,20 @@ def certificates(credentials: Sequence[Credential]) -> PreflightResult:
             for cert in overdue
         ]
         valid = all(cert.seconds_left > 0 for cert in overdue)
-        return failed(Check.CERTIFICATES, faults, "run `dwctl doctor` to see how to renew it", waivable=valid)
+        return build_failed_result(
+            Check.CERTIFICATES, faults, "run `dwctl doctor` to see how to renew it", waivable=valid
+        )
     least = min((cert.seconds_left for cert in credentials), default=0)
-    return passed(Check.CERTIFICATES, f"the next certificate expires in {time_left(least)}")
+    return build_passed_result(Check.CERTIFICATES, f"the next certificate expires in {time_left(least)}")
 
 
-def backups(unsaved_seconds: Mapping[str, float | None]) -> PreflightResult:
+def check_backups(unsaved_seconds: Mapping[str, float | None]) -> PreflightResult:
     """Checks that backups are recent.
 
     `unsaved_seconds` is the age of each policy's oldest unsaved change, or None before its first backup.
     """
     if not unsaved_seconds:
-        return failed(
+        return build_failed_result(
             Check.BACKUPS, ["the cluster has no backup policy"], "create one; see `dwctl backup policy --help`"
         )
     stale = {name: age for name, age in unsaved_seconds.items() if age is None or age > BACKUP_SECONDS_MAX}
@@ -218,22 +228,22 @@ def backups(unsaved_seconds: Mapping[str, float | None]) -> PreflightResult:
             f"policy {name} has no backup" if age is None else f"policy {name} is {format_duration(age)} behind"
             for name, age in stale.items()
         ]
-        return failed(Check.BACKUPS, faults, f"run `dwctl backup run {min(stale)}`")
+        return build_failed_result(Check.BACKUPS, faults, f"run `dwctl backup run {min(stale)}`")
     oldest = max(age or 0 for age in unsaved_seconds.values())
-    return passed(Check.BACKUPS, f"no policy is more than {format_duration(oldest)} behind")
+    return build_passed_result(Check.BACKUPS, f"no policy is more than {format_duration(oldest)} behind")
 
 
-def error_budget(statuses: Sequence[BudgetStatus]) -> PreflightResult:
+def check_error_budget(statuses: Sequence[BudgetStatus]) -> PreflightResult:
     """Checks that every SLO has error budget left. Drill SLOs are ignored, because an upgrade does not affect them."""
     relevant = [
         status for status in statuses if status.objective.unit is not Unit.DRILLS and status.state is not State.NO_DATA
     ]
     if at_risk := [status for status in relevant if status.state is not State.OK]:
         faults = [f"the error budget of {status.objective.name} is {status.state}" for status in at_risk]
-        return failed(Check.ERROR_BUDGET, faults, f"see `dwctl slo explain {at_risk[0].objective.name}`")
+        return build_failed_result(Check.ERROR_BUDGET, faults, f"see `dwctl slo explain {at_risk[0].objective.name}`")
     if not relevant:
-        return passed(Check.ERROR_BUDGET, "no SLO data yet")
-    return passed(
+        return build_passed_result(Check.ERROR_BUDGET, "no SLO data yet")
+    return build_passed_result(
         Check.ERROR_BUDGET, f"error budget remains for {counted(len(relevant), 'objective')}, and none is burning"
     )
 
@@ -253,7 +263,7 @@ def blockers(findings: Sequence[PreflightResult], waived: Collection[str]) -> li
     ]
 
 
-def require_clear(findings: Sequence[PreflightResult], waived: Collection[str]) -> tuple[str, ...]:
+def require_no_blockers(findings: Sequence[PreflightResult], waived: Collection[str]) -> tuple[str, ...]:
     """Requires every check to pass or be waived, and returns the waivers and the passed checks' hints as warnings.
 
     Warnings contain no measurements, because the plan's hash covers them. Raises SafetyRefused upgrade.blocked, and
@@ -286,41 +296,43 @@ class NodeInspection:
     """The error message of the failed inspection, or empty if it succeeded."""
 
 
-def versions(
+def check_versions(
     target: Release, daemons: Sequence[Daemon], finalized: Series, sites: Sequence[NodeInspection]
 ) -> PreflightResult:
     """Checks that the running releases can be upgraded to `target`. `finalized` is the active version's series."""
     running = {Release.parse(daemon.release) for daemon in daemons if daemon.release}
     earlier = sorted(running - {target})
     if not earlier and finalized.name == _find_previous_series(target, target, sites):
-        return passed(
+        return build_passed_result(
             Check.VERSIONS, f"every node was switched to {target} manually; the upgrade will record and monitor this"
         )
     if not earlier:
         hint = "see `dwctl upgrade status`"
-        return failed(Check.VERSIONS, [f"every reachable node already runs {target}"], hint)
+        return build_failed_result(Check.VERSIONS, [f"every reachable node already runs {target}"], hint)
     if earlier[-1] > target:
         hint = "to roll back, run `dwctl upgrade rollback`"
-        return failed(Check.VERSIONS, [f"{target} is older than the running release {earlier[-1]}"], hint)
+        return build_failed_result(Check.VERSIONS, [f"{target} is older than the running release {earlier[-1]}"], hint)
     if len(earlier) > 1:
         hint = f"switch every node to {earlier[-1]} first, so that there is a single release to roll back to"
-        return failed(Check.VERSIONS, [f"the nodes run {first_few(earlier)}"], hint)
+        return build_failed_result(Check.VERSIONS, [f"the nodes run {first_few(earlier)}"], hint)
     return _check_upgrade_path(earlier[0], target, finalized, _find_previous_series(target, earlier[0], sites))
 
 
 def _check_upgrade_path(source: Release, target: Release, finalized: Series, follows: str) -> PreflightResult:
     if source.series == target.series or finalized.name in {target.series, follows}:
-        return passed(Check.VERSIONS, f"{source} to {target}; the cluster is finalized at {finalized.name}")
+        return build_passed_result(
+            Check.VERSIONS, f"{source} to {target}; the cluster is finalized at {finalized.name}"
+        )
     if follows == source.series:
         fault = (
             f"a rolling upgrade to {target} must start from {follows}, but this cluster is finalized at "
             f"{finalized.name}"
         )
-        return failed(Check.VERSIONS, [fault], "finish the previous upgrade with `dwctl upgrade finalize`")
+        return build_failed_result(Check.VERSIONS, [fault], "finish the previous upgrade with `dwctl upgrade finalize`")
     between = follows or f"the release after {source.series}"
     fault = f"{source} to {target} skips a version"
     hint = f"upgrade to {between} and finalize first, or stop the whole cluster (`dwctl help upgrade-by-hand`)"
-    return failed(Check.VERSIONS, [fault], hint)
+    return build_failed_result(Check.VERSIONS, [fault], hint)
 
 
 def _find_previous_series(target: Release, source: Release, sites: Sequence[NodeInspection]) -> str:
@@ -332,29 +344,35 @@ def _find_previous_series(target: Release, source: Release, sites: Sequence[Node
     return source.series if (target.major, target.minor) in successors else ""
 
 
-def installed(target: Release, sites: Sequence[NodeInspection]) -> PreflightResult:
+def check_installed(target: Release, sites: Sequence[NodeInspection]) -> PreflightResult:
     """Checks that every node has both releases. Even a manually switched node needs the earlier one for a rollback."""
     if silent := [site for site in sites if site.silence and not site.installation]:
         fault = f"cannot inspect {first_few(site.node for site in silent)}: {silent[0].silence}"
-        return failed(Check.INSTALLED, [fault], "slots require `dwd slot run` on every node; see also --method")
+        return build_failed_result(
+            Check.INSTALLED, [fault], "slots require `dwd slot run` on every node; see also --method"
+        )
     installations = {site.node: site.installation for site in sites if site.installation}
     for release in (target, *sorted({slots.active for slots in installations.values()} - {target})):
         if lacking := [node for node, slots in installations.items() if release not in slots.installed]:
             fault = f"{release} is not installed on {first_few(lacking)}"
-            return failed(Check.INSTALLED, [fault], "run `dwd slot install` there")
+            return build_failed_result(Check.INSTALLED, [fault], "run `dwd slot install` there")
     if len(installations) < len(sites):
-        return passed(Check.INSTALLED, f"not checked: this method fetches {target} when it switches a node")
-    return passed(Check.INSTALLED, f"every node has {target} and the release to roll back to")
+        return build_passed_result(
+            Check.INSTALLED, f"not checked: this method fetches {target} when it switches a node"
+        )
+    return build_passed_result(Check.INSTALLED, f"every node has {target} and the release to roll back to")
 
 
-def configuration(target: Release, sites: Sequence[NodeInspection]) -> PreflightResult:
+def check_configuration(target: Release, sites: Sequence[NodeInspection]) -> PreflightResult:
     if faults := list(_list_config_faults(sites)):
-        return failed(
+        return build_failed_result(
             Check.CONFIGURATION, faults, f"fix the problem on that node; run `dwd check-config` of {target} for details"
         )
     if unchecked := [site.node for site in sites if site.fitness is None]:
-        return passed(Check.CONFIGURATION, f"not checked: could not run {target} on {first_few(unchecked)}")
-    return passed(Check.CONFIGURATION, f"{target} accepts the settings, ports and data of every node")
+        return build_passed_result(
+            Check.CONFIGURATION, f"not checked: could not run {target} on {first_few(unchecked)}"
+        )
+    return build_passed_result(Check.CONFIGURATION, f"{target} accepts the settings, ports and data of every node")
 
 
 def _list_config_faults(sites: Sequence[NodeInspection]) -> Iterator[str]:

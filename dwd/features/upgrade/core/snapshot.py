@@ -34,7 +34,7 @@ class NodeSnapshot:
         return self.row.name
 
     @property
-    def answers(self) -> bool:
+    def is_responding(self) -> bool:
         return bool(self.release)
 
     @property
@@ -43,7 +43,7 @@ class NodeSnapshot:
 
         One late response is not enough, because it may just mean that the caller is busy.
         """
-        return not self.answers and self.row.liveness is Liveness.DOWN
+        return not self.is_responding and self.row.liveness is Liveness.DOWN
 
     @property
     def leads_control(self) -> bool:
@@ -70,10 +70,10 @@ class ClusterSnapshot:
     short: int | None
     """The number of blocks with a missing or misplaced fragment, or None if a shard did not report."""
 
-    def silent(self) -> list[str]:
-        return [node.name for node in self.nodes.values() if not node.answers]
+    def list_unresponsive(self) -> list[str]:
+        return [node.name for node in self.nodes.values() if not node.is_responding]
 
-    def leaderless(self) -> str:
+    def describe_leaderless(self) -> str:
         names = [group_name(group) for group, state in self.groups.items() if state is None]
         return f"no leader for {first_few(names)}" if names else ""
 
@@ -81,12 +81,12 @@ class ClusterSnapshot:
         return {group: state.commit for group, state in self.groups.items() if state is not None}
 
 
-def not_caught_up(snapshot: ClusterSnapshot, node: NodeSnapshot, marks: Mapping[GroupId, int]) -> str:
+def explain_not_caught_up(snapshot: ClusterSnapshot, node: NodeSnapshot, marks: Mapping[GroupId, int]) -> str:
     """Returns why the node cannot serve as before, or an empty string.
 
     `marks` are the commit indexes at some moment after the node started. Under load it never reaches the current ones.
     """
-    if not node.answers:
+    if not node.is_responding:
         return f"{node.name} is not responding"
     if node.faults:
         return node.faults[0]
@@ -95,17 +95,17 @@ def not_caught_up(snapshot: ClusterSnapshot, node: NodeSnapshot, marks: Mapping[
         for group, state in snapshot.groups.items()
         if state is not None and node.name in state.members and node.applied.get(group, -1) < marks.get(group, 0)
     ]
-    return snapshot.leaderless() or (f"{node.name} is behind in {first_few(behind)}" if behind else "")
+    return snapshot.describe_leaderless() or (f"{node.name} is behind in {first_few(behind)}" if behind else "")
 
 
-def not_redundant(snapshot: ClusterSnapshot, allowed: int = 0) -> str:
+def explain_pending_repair(snapshot: ClusterSnapshot, allowed: int = 0) -> str:
     """Returns why repair is not done, or an empty string. Up to `allowed` blocks may be under-replicated."""
     if snapshot.short is None:
         return "some shards have not reported their block redundancy"
     return f"repair is pending for {counted(snapshot.short - allowed, 'block')}" if snapshot.short > allowed else ""
 
 
-def no_quorum(snapshot: ClusterSnapshot, going: Collection[str]) -> str:
+def explain_quorum_loss(snapshot: ClusterSnapshot, going: Collection[str]) -> str:
     """Returns which groups would lose their quorum or last data voter without these nodes, or an empty string."""
     stopped = []
     for group, state in snapshot.groups.items():
@@ -116,9 +116,9 @@ def no_quorum(snapshot: ClusterSnapshot, going: Collection[str]) -> str:
     return f"{first_few(stopped)} would have no quorum" if stopped else ""
 
 
-def not_healthy(snapshot: ClusterSnapshot, *, apart: Collection[str] = ()) -> str:
+def explain_unhealthy(snapshot: ClusterSnapshot, *, apart: Collection[str] = ()) -> str:
     """Returns why some node is unhealthy, or an empty string. Ignores the nodes in `apart`."""
-    if silent := [name for name in snapshot.silent() if name not in apart]:
+    if silent := [name for name in snapshot.list_unresponsive() if name not in apart]:
         return f"no response from {first_few(silent)}"
-    faults = (not_caught_up(snapshot, node, {}) for name, node in snapshot.nodes.items() if name not in apart)
+    faults = (explain_not_caught_up(snapshot, node, {}) for name, node in snapshot.nodes.items() if name not in apart)
     return next(filter(None, faults), "")

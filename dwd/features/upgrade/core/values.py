@@ -193,7 +193,7 @@ class NodeUpgrade:
     def under_way(self) -> bool:
         return self.stage not in {Stage.DONE, Stage.FAILED}
 
-    def at(self, stage: Stage, now_ms: int, reason: str = "") -> NodeUpgrade:
+    def with_stage(self, stage: Stage, now_ms: int, reason: str = "") -> NodeUpgrade:
         """Returns a copy that has entered the stage."""
         took = {**self.took_ms, self.stage.value: max(0, now_ms - self.stage_unix_ms)}
         return replace(self, stage=stage, stage_unix_ms=now_ms, took_ms=took, reason=reason)

@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterator, Sequence
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.policy import Goal
-from dwd.base.units import natural
+from dwd.base.units import natural_sort_key
 from dwd.cluster.decommission.core.goals import node_domain
 from dwd.features.upgrade.core.arguments import AT_ONCE_MAX
 from dwd.features.upgrade.core.snapshot import ClusterSnapshot, NodeSnapshot
@@ -30,7 +30,7 @@ def choose_canary(snapshot: ClusterSnapshot, target: str, *, wanted: str, sequen
 
     Raises InvalidArgument where the `wanted` node cannot be the canary.
     """
-    nodes = sorted(snapshot.nodes.values(), key=lambda node: natural(node.name))
+    nodes = sorted(snapshot.nodes.values(), key=lambda node: natural_sort_key(node.name))
     ahead = [node.name for node in nodes if node.release == target]
     possible = ahead or (sequence[:1] if sequence else [])
     if wanted and possible and wanted not in possible:
@@ -57,7 +57,7 @@ def next_wave(
     return [first, *same_domain][:size_max]
 
 
-def forecast(
+def forecast_waves(
     snapshot: ClusterSnapshot,
     pending: Collection[str],
     *,
@@ -83,10 +83,10 @@ def _sort_pending(snapshot: ClusterSnapshot, pending: Collection[str]) -> list[N
         return (
             zone in leader_zones,
             zone not in started_zones,
-            natural(zone),
+            natural_sort_key(zone),
             node.leads_control,
             len(node.leads),
-            natural(node.name),
+            natural_sort_key(node.name),
         )
 
     return sorted(nodes, key=rank)

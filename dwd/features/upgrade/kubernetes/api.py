@@ -19,7 +19,7 @@ from yarl import URL
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, PermissionDenied, Unavailable
 from dwd.features.upgrade.kubernetes.core.objects import Document, Resource
-from dwd.net.http.egress import HTTP_FAILURES, failure_of
+from dwd.net.http.egress import HTTP_FAILURES, describe_http_failure
 from dwd.net.http.tls import client_context
 
 CALL_SECONDS = 10.0
@@ -70,7 +70,7 @@ class PodApi:
                 status, document = answer.status, await _read_document(answer)
         except HTTP_FAILURES as error:
             # The cause is dropped: aiohttp's errors hold the headers, and so the token.
-            raise _make_unreachable_error(failure_of(error, CALL_SECONDS)) from None
+            raise _make_unreachable_error(describe_http_failure(error, CALL_SECONDS)) from None
         if status >= 300:
             raise _translate_error(status, resource, name, document)
         if not _is_result(document, method, name):

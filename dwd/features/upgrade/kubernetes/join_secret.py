@@ -33,7 +33,7 @@ class JoinState:
     tokens: Mapping[str, str] = field(repr=False)
 
     @property
-    def asking(self) -> tuple[str, ...]:
+    def waiting_pods(self) -> tuple[str, ...]:
         return tuple(sorted(pod for pod, token in self.tokens.items() if not token))
 
 
@@ -77,13 +77,13 @@ class JoinSecret:
 
     async def ask(self, pod: str) -> None:
         """Requests a join token for the pod."""
-        await self.hand(pod, "")
+        await self.deliver_token(pod, "")
 
-    async def hand(self, pod: str, token: str) -> None:
+    async def deliver_token(self, pod: str, token: str) -> None:
         """Delivers a join token to the pod."""
         await self._api.patch(Resource.SECRET, self.name, secret_patch({_POD + pod: token}))
 
-    async def leave(self, pod: str) -> None:
+    async def remove_token(self, pod: str) -> None:
         await self._api.patch(Resource.SECRET, self.name, {"data": {_POD + pod: None}})
 
 

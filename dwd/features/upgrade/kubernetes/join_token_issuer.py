@@ -28,9 +28,9 @@ class JoinTokenIssuer:
         if not self._context.meta.leads(CONTROL_GROUP):
             return Progress.IDLE
         state = await self._secret.claim(self._context.cluster)  # the Secret may have been recreated
-        if not state.asking:
+        if not state.waiting_pods:
             return Progress.IDLE
-        pod = state.asking[0]
+        pod = state.waiting_pods[0]
         issued = await create_token(self._context, minutes=TOKEN_MINUTES)
         self._audit_log.note(
             AuditEvent(
@@ -42,5 +42,5 @@ class JoinTokenIssuer:
                 detail=f"join token {issued.token_id}",
             )
         )
-        await self._secret.hand(pod, issued.token)
+        await self._secret.deliver_token(pod, issued.token)
         return Progress.BUSY

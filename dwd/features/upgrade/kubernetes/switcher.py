@@ -13,7 +13,7 @@ from dwd.base.releases import Release
 from dwd.features.upgrade.kubernetes.core import release_check, switch_plan
 from dwd.features.upgrade.kubernetes.core.objects import Pod, Resource, StatefulSet, ordinal_of, pod_of, stateful_set_of
 from dwd.features.upgrade.kubernetes.ports import ApiServer
-from dwd.features.upgrade.ports import Confirm, unconditionally
+from dwd.features.upgrade.ports import Confirm, confirm_always
 from dwd.meta.core.control.rows import NodeRow
 from dwd.meta.jobs.kinds import LeaseLost
 
@@ -45,17 +45,17 @@ class KubernetesSwitcher:
         async with _limit_time(EXAMINE_SECONDS, f"{image} has not reported from pod {node.name} yet"):
             while True:
                 pod = await self._api.get(Resource.POD, node.name)
-                container = release_check.current(pod, image, self._clock.unix_ms())
+                container = release_check.find_current_check(pod, image, self._clock.unix_ms())
                 if container is None:
                     with suppress(Conflict):
                         await self._api.patch(
-                            Resource.EPHEMERAL_CONTAINERS, node.name, release_check.addition(pod, image)
+                            Resource.EPHEMERAL_CONTAINERS, node.name, release_check.build_check_patch(pod, image)
                         )
-                elif fitness := release_check.answer(pod, container, image):
+                elif fitness := release_check.parse_check_report(pod, container, image):
                     return fitness
                 await asyncio.sleep(POLL_SECONDS)
 
-    async def switch(self, node: NodeRow, release: Release, confirm: Confirm = unconditionally) -> None:
+    async def switch(self, node: NodeRow, release: Release, confirm: Confirm = confirm_always) -> None:
         ordinal = self._parse_ordinal(node)
         async with _limit_time(SWITCH_SECONDS, f"timed out waiting for the controller of StatefulSet {self._name}"):
             while True:
@@ -71,7 +71,7 @@ class KubernetesSwitcher:
         """Attempts the switch once, and returns whether the controller can complete it from here."""
         stateful_set = await self._read_stateful_set()
         pods = {number: pod for number in range(stateful_set.replicas) if (pod := await self._read_pod(number))}
-        plan = switch_plan.switch(stateful_set, pods, ordinal, release)
+        plan = switch_plan.plan_switch(stateful_set, pods, ordinal, release)
         await confirm()  # the changes below apply only to the version and the pod that were read before this
         if plan.changes is not None:
             stateful_set = stateful_set_of(await self._api.patch(Resource.STATEFUL_SET, self._name, plan.changes))

@@ -17,7 +17,7 @@ from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, LogIndex
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.migrations import Description, Scope, checksum_changed
 from dwd.features.upgrade.migrations.ports import LONG_SECONDS, MigratingMeta, MigratingNodes, NodeVersions
-from dwd.features.upgrade.migrations.status import DryRun, MigrationStatus, concerns, migration_status
+from dwd.features.upgrade.migrations.status import DryRun, MigrationStatus, applies_to_group, migration_status
 from dwd.meta.core.command_versions import TOO_EARLY
 from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.control.rows import NodeRow
@@ -94,7 +94,7 @@ class MigrationEngine:
             for migration in self._known.migrations
         ]
 
-    async def rehearse(self, job: RunningJob | None = None, *, rows_per_second: int = ROWS_PER_SECOND) -> DryRun:
+    async def dry_run(self, job: RunningJob | None = None, *, rows_per_second: int = ROWS_PER_SECOND) -> DryRun:
         """Dry-runs the pending migrations on a copy of each group, on a follower if possible."""
         ledgers, groups = await self.ledgers(), set[GroupId]()
         for migration in self._known.migrations:
@@ -113,7 +113,7 @@ class MigrationEngine:
             groups=len(groups),
             rows=rows,
             seconds=seconds,
-            estimated_seconds=max(seconds, estimate(rows, rows_per_second)),
+            estimated_seconds=max(seconds, estimate_migration_seconds(rows, rows_per_second)),
             faults=tuple(f"in group {group}, {outcome.fault}" for group, outcome in outcomes.items() if outcome.fault),
         )
 
@@ -164,11 +164,11 @@ class MigrationEngine:
         )
 
     async def activate(self, job: RunningJob, *, by: str) -> None:
-        """Raises every group to the newest version. `walk` migrates the rows afterwards."""
+        """Raises every group to the newest version. `migrate_rows` migrates the rows afterwards."""
         walker = Walker(self._meta, self._clock, self._known, job, rows_per_second=ROWS_PER_SECOND, by=by)
         await self._migrate_groups(job, walker, self.newest, lambda _: job.report(), version_only=True)
 
-    async def walk(self, job: RunningJob, *, by: str, rows_per_second: int) -> None:
+    async def migrate_rows(self, job: RunningJob, *, by: str, rows_per_second: int) -> None:
         """Migrates and verifies the rows of every group, and reports them as the job's progress."""
         statuses = [status for status in await self.survey() if status.description.version == self.newest]
         done = sum(status.rows_walked for status in statuses)
@@ -212,7 +212,7 @@ class MigrationEngine:
             for group in self._list_groups(topology):
                 try:
                     if topology.shard_map.resharding_of(group) is None:
-                        moved |= await walker.take(group, target, walked, version_only=version_only)
+                        moved |= await walker.migrate_group(group, target, walked, version_only=version_only)
                 except WrongShard:
                     moved = True
             any_moved |= moved
@@ -270,7 +270,7 @@ class MigrationEngine:
             row = ledger.row(migration.number)
             if (
                 migration.tables
-                and concerns(migration.description, group)
+                and applies_to_group(migration.description, group)
                 and not (row and row.is_done(backward=False))
             ):
                 query = CountRows(tables=migration.tables)
@@ -302,7 +302,7 @@ class MigrationEngine:
         return self._clock.monotonic() + seconds
 
 
-def estimate(rows: int, rows_per_second: int) -> float:
+def estimate_migration_seconds(rows: int, rows_per_second: int) -> float:
     """Returns the seconds needed to migrate and verify `rows` rows at the given rate."""
     return rows * (1 + 1 / LOOKS_A_ROW) / rows_per_second
 
@@ -341,7 +341,7 @@ class Walker:
             clock, rate=rows_per_second, burst=min(2 * BATCH_ROWS_MAX, 2 * rows_per_second / BATCHES_PER_SECOND_MIN)
         )
 
-    async def take(self, group: GroupId, target: int, walked: Walked, *, version_only: bool = False) -> bool:
+    async def migrate_group(self, group: GroupId, target: int, walked: Walked, *, version_only: bool = False) -> bool:
         """Migrates the group to `target`, and returns whether it needed work.
 
         With `version_only`, the row migrations of `target` are left for later.
@@ -360,10 +360,10 @@ class Walker:
                     group, command, active=ledger.version, deadline=self._get_deadline(), fence=self._job.fence
                 )
             except Conflict as error:  # the first two say that a worker, or an earlier try, has changed the version
-                if error.code not in {VERSION_ACTIVE, TOO_EARLY} and not stepper.narrows(command, error):
+                if error.code not in {VERSION_ACTIVE, TOO_EARLY} and not stepper.shrink_failed_batch(command, error):
                     raise Conflict(error.code, f"in group {group}, {error.message}", hint=error.hint) from error
             else:
-                stepper.passed(self._choose_batch_rows(self._clock.monotonic() - sent))
+                stepper.record_success(self._choose_batch_rows(self._clock.monotonic() - sent))
                 await walked(receipt.count)
                 if receipt.more:
                     continue

@@ -52,7 +52,7 @@ class DryRun:
     faults: tuple[str, ...]
 
 
-def concerns(migration: Description, group: GroupId) -> bool:
+def applies_to_group(migration: Description, group: GroupId) -> bool:
     return group_kind(group) in migration.scopes
 
 
@@ -61,7 +61,7 @@ def migration_status(
 ) -> MigrationStatus:
     """Returns a migration's status. `sizes` counts the rows that it covers in each unfinished group."""
     rows_by_group = {
-        group: ledger.row(migration.number) for group, ledger in ledgers.items() if concerns(migration, group)
+        group: ledger.row(migration.number) for group, ledger in ledgers.items() if applies_to_group(migration, group)
     }
     rows = {group: row for group, row in rows_by_group.items() if row is not None}
     done = sum(row.is_done(backward=False) for row in rows.values())

@@ -88,7 +88,7 @@ class Catalogue:
     def __post_init__(self) -> None:
         require_ordered(self.descriptions)
         for scope in Scope:
-            formats = [migration.format for migration in self.of(scope)]
+            formats = [migration.format for migration in self.list_for_scope(scope)]
             if formats and formats != list(range(formats[0], formats[0] + len(formats))):
                 raise InvariantViolation(f"the migrations of the {scope} skip a format: {formats}")
 
@@ -100,5 +100,5 @@ class Catalogue:
     def renamings(self) -> tuple[Renaming, ...]:
         return tuple(migration for migration in self.migrations if isinstance(migration, Renaming))
 
-    def of(self, scope: Scope) -> tuple[Reformatting, ...]:
+    def list_for_scope(self, scope: Scope) -> tuple[Reformatting, ...]:
         return tuple(step for step in self.migrations if isinstance(step, Reformatting) and step.scope is scope)

@@ -22,7 +22,7 @@ from dwd.base.errors import Busy, DwError, NoSpace
 from dwd.base.units import GIB, format_bytes
 from dwd.runtime import portable
 from dwd.runtime.private_files import PRIVATE_DIRECTORY
-from dwd.runtime.system_errors import translated
+from dwd.runtime.system_errors import translate_os_error
 
 COPY_BYTES_MAX = GIB
 FREE_SHARE = 0.25
@@ -33,7 +33,7 @@ _TAKEN = "taken"
 
 
 class Images:
-    """Takes file snapshots (images) inside an `imaging` block.
+    """Takes file snapshots (images) inside an `open_image_directory` block.
 
     Its methods block, and raise NoSpace image.too_large and StorageFailed.
     """
@@ -42,12 +42,12 @@ class Images:
         self.directory = directory
         self._left = budget_bytes
 
-    def of_file(self, original: Path, name: str) -> Path:
+    def snapshot_file(self, original: Path, name: str) -> Path:
         """Takes an image of a file at the relative path `name`, and returns its full path."""
         with _translate_errors(original), original.open("rb") as source:
             return self._take(source, name)
 
-    def of_database(self, original: Path, name: str) -> Path:
+    def snapshot_database(self, original: Path, name: str) -> Path:
         """Takes a snapshot of a SQLite database as of one commit, and returns its path.
 
         A read transaction stays open meanwhile. Pages that a checkpoint moves into the file thus remain in the
@@ -82,7 +82,7 @@ class Images:
 
 
 @contextmanager
-def imaging(directory: Path, *, patient: bool = False) -> Iterator[Images]:
+def open_image_directory(directory: Path, *, patient: bool = False) -> Iterator[Images]:
     """Keeps images in `directory` until the block ends, and clears what a killed process left there.
 
     Only free space limits the copies of a `patient` caller. Raises Busy while another process uses the directory, and
@@ -104,11 +104,11 @@ def imaging(directory: Path, *, patient: bool = False) -> Iterator[Images]:
         yield Images(taken, room if patient else min(room, COPY_BYTES_MAX))
 
 
-def sweep(directory: Path) -> None:
+def remove_stale_images(directory: Path) -> None:
     """Removes the images that a killed trial left. Ignores a running trial, and never raises."""
     with suppress(DwError, OSError):
         if portable.exists(directory / _TAKEN):
-            with imaging(directory):
+            with open_image_directory(directory):
                 return
 
 
@@ -117,4 +117,4 @@ def _translate_errors(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise translated(error, f"taking an image of {path}") from error
+        raise translate_os_error(error, f"taking an image of {path}") from error

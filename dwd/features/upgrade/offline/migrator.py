@@ -36,7 +36,7 @@ from dwd.blocks.devices.marker import lock_directory
 from dwd.features.upgrade.offline.definitions import Batches, Catalogue, Reformatting, Way
 from dwd.features.upgrade.offline.history import Applied, MigrationHistory
 from dwd.features.upgrade.offline.images import Images
-from dwd.features.upgrade.offline.settings_text import renamed
+from dwd.features.upgrade.offline.settings_text import rename_toml_keys
 from dwd.runtime.files import Files
 from dwd.runtime.private_files import rewrite
 
@@ -87,7 +87,7 @@ class Migrator:
         runs = [run for store in stores for run in self._migrate(store, version, direction, self.history)]
         if direction is Direction.BACKWARD:
             # A crash leaves working copies, and rows of what never took effect. A device that is gone leaves rows too.
-            for store in (store for store in stores if self.catalogue.of(store.scope)):
+            for store in (store for store in stores if self.catalogue.list_for_scope(store.scope)):
                 with suppress(DwError):
                     WorkingCopy(store.path, self.files, self.vfs).discard()
             failed = {str(run.target) for run in runs if run.error}
@@ -96,15 +96,15 @@ class Migrator:
                     self.history.remove(row.number, row.target)
         return runs
 
-    def rehearse(self, stores: Sequence[Store], version: int, images: Images) -> list[Run]:
+    def dry_run(self, stores: Sequence[Store], version: int, images: Images) -> list[Run]:
         """Dry-runs on images the migrations due at `version` or at finalization. The daemon may be running."""
         runs = list[Run]()
         for number, store in enumerate(stores):
-            if not (known := self.catalogue.of(store.scope)) or not self.files.exists(store.path):
+            if not (known := self.catalogue.list_for_scope(store.scope)) or not self.files.exists(store.path):
                 continue
             done = list[Run]()
             try:
-                image = replace(store, path=images.of_database(store.path, f"store-{number}/{store.path.name}"))
+                image = replace(store, path=images.snapshot_database(store.path, f"store-{number}/{store.path.name}"))
                 done += self._migrate(image, version, Direction.BACKWARD, None)
                 done = done or list(self._migrate(image, known[-1].version, Direction.FORWARD, None))
                 if done:  # the image may lie on another disk
@@ -115,7 +115,7 @@ class Migrator:
             runs += [replace(run, target=store.path) for run in done]
         return runs
 
-    def rename(self, path: Path, version: int, *, dry_run: bool) -> list[Run]:
+    def rename_settings(self, path: Path, version: int, *, dry_run: bool) -> list[Run]:
         """Gives the settings file the names that `version` has. Pass what it returns to `record`.
 
         A dry run also tries the renamings due at finalization. Raises StorageFailed, InvalidArgument, Conflict.
@@ -134,7 +134,7 @@ class Migrator:
             names = (
                 renaming.names if direction is Direction.FORWARD else [pair[::-1] for pair in reversed(renaming.names)]
             )
-            before, text = text, renamed(text, [(former, new) for former, new in names])
+            before, text = text, rename_toml_keys(text, [(former, new) for former, new in names])
             rows = sum(old != new for old, new in zip(before.split("\n"), text.split("\n"), strict=True))
             if rows and not any(run.migration.number == renaming.number for run in runs):
                 runs.append(Run(migration=renaming.description, direction=direction, target=path, rows=rows))
@@ -143,7 +143,7 @@ class Migrator:
         return [replace(run, seconds=self.clock.monotonic() - began) for run in runs]
 
     def record(self, runs: Sequence[Run]) -> None:
-        """Records the results of `rename` in the history. This is separate because the files have different owners."""
+        """Records the results of `rename_settings` in the history. This is separate because the files have different owners."""
         for run in runs:
             if run.direction is Direction.FORWARD:
                 self.history.add(self._build_history_row(run))
@@ -153,7 +153,7 @@ class Migrator:
     def _migrate(
         self, store: Store, version: int, direction: Direction, history: MigrationHistory | None
     ) -> Iterator[Run]:
-        forward, known = direction is Direction.FORWARD, self.catalogue.of(store.scope)
+        forward, known = direction is Direction.FORWARD, self.catalogue.list_for_scope(store.scope)
         for migration in known if forward else reversed(known):
             if (migration.version <= version) != forward:
                 continue

@@ -13,7 +13,7 @@ OCCURRENCES_MAX = 1_000
 _PROBE = "dwd_renaming_probe"
 
 
-def renamed(text: str, names: Iterable[tuple[str, str]]) -> str:
+def rename_toml_keys(text: str, names: Iterable[tuple[str, str]]) -> str:
     """Returns the text with the first name of each pair replaced by the second.
 
     Raises InvalidArgument (no TOML), and Conflict where the file has both names of a pair.
@@ -23,7 +23,7 @@ def renamed(text: str, names: Iterable[tuple[str, str]]) -> str:
     return text
 
 
-def holder_of(tree: dict[str, Any], path: str) -> tuple[dict[str, Any], str]:
+def find_parent_table(tree: dict[str, Any], path: str) -> tuple[dict[str, Any], str]:
     """Returns the table that would contain a section or key, and its name in that table."""
     section, _, name = path.rpartition(".")
     holder = tree.get(section) if section else tree
@@ -32,7 +32,7 @@ def holder_of(tree: dict[str, Any], path: str) -> tuple[dict[str, Any], str]:
 
 def _rename(text: str, former: str, new: str) -> str:
     expected = _parse(text)
-    holder, word = holder_of(expected, former)
+    holder, word = find_parent_table(expected, former)
     if word not in holder:
         return text
     new_word = new.rpartition(".")[2]
@@ -54,7 +54,7 @@ def _rename(text: str, former: str, new: str) -> str:
 
 def _is_key(text: str, match: re.Match[str], path: str) -> bool:
     try:
-        return _PROBE in holder_of(_parse(text[: match.start()] + _PROBE + text[match.end() :]), path)[0]
+        return _PROBE in find_parent_table(_parse(text[: match.start()] + _PROBE + text[match.end() :]), path)[0]
     except InvalidArgument:
         return False
 

@@ -18,7 +18,7 @@ from dwd.base.regions import Federation, Region
 from dwd.base.releases import Release, Series, skips_a_series
 from dwd.base.units import first_few
 from dwd.features.upgrade.core.arguments import bad_arguments, parse_spec
-from dwd.features.upgrade.core.preflight import WAIVABLE, Check, failed
+from dwd.features.upgrade.core.preflight import WAIVABLE, Check, build_failed_result
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, PreflightResult, Upgrade
 from dwd.features.upgrade.preflight import PREFLIGHT_SECONDS
 from dwd.features.upgrade.regions.core import claims
@@ -37,7 +37,7 @@ from dwd.features.upgrade.store import UpgradeStore
 from dwd.meta.core.control.job_rows import JobArgument
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.jobs.store import JobStore
-from dwd.meta.records import RecordBackend, Records, until_uncontended
+from dwd.meta.records import RecordBackend, Records, retry_on_conflict
 from dwd.regions.membership.ports import UNKNOWN_METHOD, Ask, Links
 
 A = TypeVar("A")
@@ -102,9 +102,9 @@ class RegionAgent:
 
     async def withdraw(self) -> Consent:
         """Removes this region from any regional rollout, and restores its full weight. Its own upgrade continues."""
-        return await self._change(claims.withdrawn)
+        return await self._change(claims.withdraw_consent)
 
-    async def with_other_regions(self, versions: PreflightResult, target: Release) -> PreflightResult:
+    async def check_region_versions(self, versions: PreflightResult, target: Release) -> PreflightResult:
         """Fails the version check if a region would be two series behind. An unreachable region causes a warning."""
         federation = self._federation()
         if federation is None or not versions.passed or target.series == self._series().name:
@@ -116,7 +116,9 @@ class RegionAgent:
             for region, series in region_series
             if series and skips_a_series(Release.parse(f"{series}.0"), target)
         ]:
-            return failed(Check.VERSIONS, faults, f"upgrade that region to {self._series().name} and finalize it first")
+            return build_failed_result(
+                Check.VERSIONS, faults, f"upgrade that region to {self._series().name} and finalize it first"
+            )
         if silent := [region.name for region, series in region_series if not series]:
             hint = (
                 f"no response from region {first_few(silent)}: it must run {self._series().name} or later "
@@ -175,7 +177,7 @@ class RegionAgent:
 
     async def _dismiss(self, asker: Region, request: DismissRegion) -> RegionProgress:
         upgraded = _get_phase_for_target(await self._upgrades.newest(), request.warrant.target) in UPGRADED
-        await self._change(lambda old: claims.dismissed(old, request.warrant, asker=asker, upgraded=upgraded))
+        await self._change(lambda old: claims.release_claim(old, request.warrant, asker=asker, upgraded=upgraded))
         return RegionProgress()
 
     async def _read_claimant(self, _asker: Region, _request: AskClaimant) -> Claimant:
@@ -190,9 +192,10 @@ class RegionAgent:
         after = 0 if newest is None else newest.number - adopted
 
         def change(old: Consent) -> Consent:
-            claim = claims.claimed(old, warrant, asker=asker, own=self._own(), after_upgrade=after)
+            claim = claims.acquire_claim(old, warrant, asker=asker, own=self._own(), after_upgrade=after)
             return replace(
-                old, claim=claim if percent is None else claims.shifted(claim, percent, self._clock.unix_ms())
+                old,
+                claim=claim if percent is None else claims.with_traffic_weight(claim, percent, self._clock.unix_ms()),
             )
 
         return cast("Claim", (await self._change(change)).claim)
@@ -220,7 +223,7 @@ class RegionAgent:
                 await self._consents.put(OWN, new, expected=record.revision if record else ABSENT)
             return new
 
-        return await until_uncontended(CONSENTS, attempt)
+        return await retry_on_conflict(CONSENTS, attempt)
 
     def _own(self) -> Region:
         if (federation := self._federation()) is None:

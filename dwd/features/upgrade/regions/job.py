@@ -19,7 +19,7 @@ from dwd.base.regions import Region
 from dwd.base.units import first_few, format_duration
 from dwd.features.upgrade.core.values import Phase
 from dwd.features.upgrade.regions.agent import RegionAgent
-from dwd.features.upgrade.regions.core.claims import SUPERSEDED, has_clients, takers
+from dwd.features.upgrade.regions.core.claims import SUPERSEDED, has_clients, list_takeover_regions
 from dwd.features.upgrade.regions.core.spec import RolloutSpec, parse_rollout_spec
 from dwd.features.upgrade.regions.core.traffic_ramp import advance_ramp
 from dwd.features.upgrade.regions.core.values import (
@@ -47,7 +47,7 @@ from dwd.meta.core.fencing import FENCED
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.regions.failover.context import FailoverContext
 from dwd.regions.failover.core.health_matrix import Matrix
-from dwd.regions.failover.job_spec import lacking, overridden
+from dwd.regions.failover.job_spec import describe_unreplicated, require_force
 from dwd.regions.failover.planned import CLOSE_BEHIND_MS
 from dwd.regions.membership.ports import UNKNOWN_METHOD, Ask
 
@@ -79,7 +79,7 @@ class RegionsKind:
     async def run(self, job: RunningJob) -> None:
         rollout = self._create_run(job)
         try:
-            await (rollout.travel(rollout.regions[job.step - 1]) if job.step else rollout.claim())
+            await (rollout.upgrade_region(rollout.regions[job.step - 1]) if job.step else rollout.claim())
         except DwError as error:
             if not error.retryable and error.code != FENCED:
                 await rollout.end(error.message)
@@ -114,7 +114,7 @@ class _RolloutRun:
         for name in self.regions:
             await self._ask(name, SteerRegion(warrant=self._warrant))
 
-    async def travel(self, name: str) -> None:
+    async def upgrade_region(self, name: str) -> None:
         """Takes the region through every stage of its upgrade. Raises Conflict if it was rolled back."""
         step = await self._read_step(name)
         while step.stage is not RegionStage.DONE:
@@ -130,7 +130,7 @@ class _RolloutRun:
 
     async def end(self, reason: str) -> None:
         """Releases all claims. Raises a retryable error only for a region whose traffic may still be reduced."""
-        rollout = await self._rollouts.of(self._job.id)
+        rollout = await self._rollouts.find_by_job(self._job.id)
         for leg in rollout.legs if rollout else ():
             begun = leg.stage not in {RegionStage.WAITING, RegionStage.DONE, RegionStage.FAILED}
             try:
@@ -203,7 +203,7 @@ class _RolloutRun:
             """Advances the ramp. A concurrent approval waits for the next poll, which checks the lag."""
             return advance_ramp(now, progress, hold_ms=hold_ms, gates=gates, in_step=not lag and now == leg)
 
-        if await self._rollouts.change_leg(self._job, leg.region, climb) != leg:
+        if await self._rollouts.change_step(self._job, leg.region, climb) != leg:
             return ""
         if leg.awaits:
             command = f"dwctl upgrade regions approve {leg.region} {leg.awaits}"
@@ -226,18 +226,20 @@ class _RolloutRun:
 
     async def _describe_lag(self, source: Region, targets: Sequence[Region]) -> str:
         """Describes the writes that clients would miss after moving, or returns an empty string if the lag is small."""
-        charter = await self._failover.charter()
-        status = await self._failover.gate.standing(
+        charter = await self._failover.read_config()
+        status = await self._failover.gate.fetch_status(
             charter, source, *targets, without_parked=True, without_accounts=True
         )
         return (
-            f"{source.name} still has to replicate {lacking(status)}" if status.arrears.age_ms > CLOSE_BEHIND_MS else ""
+            f"{source.name} still has to replicate {describe_unreplicated(status)}"
+            if status.arrears.age_ms > CLOSE_BEHIND_MS
+            else ""
         )
 
     async def _find_alternatives(self, name: str) -> tuple[Region, list[Region]]:
-        matrix = await self._failover.matrix()
-        region = matrix.federation.charter.named(name)
-        return region, takers(matrix, region)
+        matrix = await self._failover.read_health_matrix()
+        region = matrix.federation.charter.region_by_name(name)
+        return region, list_takeover_regions(matrix, region)
 
     async def _ask_retryably(self, name: str, request: Ask[A]) -> A:
         """Sends a request, and makes a pre-flight failure retryable so that an operator can fix it or cancel."""
@@ -247,7 +249,7 @@ class _RolloutRun:
             raise Unavailable(error.code, error.message, hint=error.hint) from error
 
     async def _ask(self, name: str, request: Ask[A]) -> A:
-        region = (await self._failover.charter()).named(name)
+        region = (await self._failover.read_config()).region_by_name(name)
         try:
             with region_errors(region):
                 return await self._agent.ask(region, request)
@@ -257,13 +259,13 @@ class _RolloutRun:
             raise
 
     async def _read_step(self, name: str) -> RegionStep:
-        return (await self._rollouts.of(self._job.id) or self._planned).leg(name)
+        return (await self._rollouts.find_by_job(self._job.id) or self._planned).get_step(name)
 
     async def _note(self, leg: RegionStep, *, stage: RegionStage, percent: int = FULL, reason: str = "") -> str:
         """Stores the region's new stage. Returns an empty blocker, so that the next poll follows at once."""
         entered = RegionStep(region=leg.region, in_place=leg.in_place, stage=stage, percent=percent, reason=reason)
         approvals = () if stage is RegionStage.UPGRADING else leg.approvals
-        await self._rollouts.change_leg(self._job, leg.region, lambda _: replace(entered, approvals=approvals))
+        await self._rollouts.change_step(self._job, leg.region, lambda _: replace(entered, approvals=approvals))
         return ""
 
 
@@ -283,10 +285,10 @@ class _PlannedRegion:
 
 async def plan_rollout(spec: RolloutSpec, agent: RegionAgent, failover: FailoverContext, *, force: bool) -> JobPlan:
     """Returns the plan. Raises NotFound, SafetyRefused, and whatever any region's pre-flight raises."""
-    matrix = await failover.matrix()
+    matrix = await failover.read_health_matrix()
     regions = [
         await _plan_region(region, spec, agent, failover, matrix, force=force)
-        for region in spec.turns(matrix.federation)
+        for region in spec.order_regions(matrix.federation)
     ]
     legs = tuple(planned.leg for planned in regions if planned.leg is not None)
     if not legs:
@@ -339,12 +341,12 @@ async def _plan_region(
         return _PlannedRegion(leg=None, line=f"{name} already runs {spec.target}")
     warnings = [f"{name}: {warning}" for warning in plan.warnings]
     if has_clients(region):
-        others = takers(matrix, region)
+        others = list_takeover_regions(matrix, region)
         if not (danger := await _find_drain_blocker(region, others, failover, matrix)):
             line = f"{name} redirects its clients to the other regions and is upgraded to {spec.target}"
             return _PlannedRegion(leg=RegionStep(region=name), line=line, warnings=warnings)
         danger += f", so {name} keeps serving its clients during the upgrade"
-        warnings.append(overridden("upgrade.no_stand_in", danger, "see `dwctl region health`", force=force))
+        warnings.append(require_force("upgrade.no_stand_in", danger, "see `dwctl region health`", force=force))
     line = f"{name} is upgraded to {spec.target} without changing its weight"
     return _PlannedRegion(leg=RegionStep(region=name, in_place=True), line=line, warnings=warnings)
 
@@ -354,5 +356,5 @@ async def _find_drain_blocker(
 ) -> str:
     if not others:
         return "no other region can serve its clients"
-    status = await failover.gate.standing(matrix.federation.charter, region, *others, without_accounts=True)
+    status = await failover.gate.fetch_status(matrix.federation.charter, region, *others, without_accounts=True)
     return f"no other region stores the buckets {first_few(status.stranded)}" if status.stranded else ""

@@ -8,13 +8,13 @@ from typing import assert_never
 from dwd.base import subjects
 from dwd.base.clock import Clock
 from dwd.base.errors import NotFound
-from dwd.features.upgrade.regions.core.traffic_ramp import approved
+from dwd.features.upgrade.regions.core.traffic_ramp import apply_approval
 from dwd.features.upgrade.regions.core.values import Approval, RegionalRollout, RegionStage, RegionStep
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.core.fencing import Fence
 from dwd.meta.jobs.kinds import RunningJob
-from dwd.meta.records import Kept, RecordBackend, Records, numbered, until_uncontended
+from dwd.meta.records import Kept, RecordBackend, Records, retry_on_conflict, zero_padded_name
 
 KIND = "upgrade.itinerary"
 KEPT_MAX = 20
@@ -30,45 +30,45 @@ class RolloutStore:
     async def newest(self) -> RegionalRollout | None:
         return next(reversed([record.value async for record in self._records.each()]), None)
 
-    async def of(self, job: int) -> RegionalRollout | None:
-        record = await self._records.find(numbered(job))
+    async def find_by_job(self, job: int) -> RegionalRollout | None:
+        record = await self._records.find(zero_padded_name(job))
         return record.value if record else None
 
     async def open(self, job: RunningJob, rollout: RegionalRollout) -> None:
         """Adds the rollout, unless the job has already done so."""
-        if await self.of(job.id) is None:
-            await self._records.put(numbered(job.id), rollout, expected=ABSENT, fence=job.fence)
+        if await self.find_by_job(job.id) is None:
+            await self._records.put(zero_padded_name(job.id), rollout, expected=ABSENT, fence=job.fence)
         await self._records.trim(KEPT_MAX, fence=job.fence)
 
-    async def change_leg(self, job: RunningJob, region: str, change: Callable[[RegionStep], RegionStep]) -> RegionStep:
+    async def change_step(self, job: RunningJob, region: str, change: Callable[[RegionStep], RegionStep]) -> RegionStep:
         """Applies `change` to a region's step, and stores the result together with its event."""
-        rollout = await self._change(job.id, region, lambda old: old.with_leg(change(old.leg(region))), job.fence)
-        return rollout.leg(region)
+        rollout = await self._change(job.id, region, lambda old: old.with_step(change(old.get_step(region))), job.fence)
+        return rollout.get_step(region)
 
     async def approve(self, region: str, percent: int, *, by: str) -> RegionalRollout:
         """Approves a weight in the newest rollout. Raises NotFound, and Conflict unless it awaits approval."""
         newest, approval = await self.newest(), Approval(percent=percent, by=by, unix_ms=self._clock.unix_ms())
         return await self._change(
-            newest.job if newest else 0, region, lambda old: approved(old, region, approval), None
+            newest.job if newest else 0, region, lambda old: apply_approval(old, region, approval), None
         )
 
     async def _change(
         self, job: int, region: str, change: Callable[[RegionalRollout], RegionalRollout], fence: Fence | None
     ) -> RegionalRollout:
         async def attempt() -> RegionalRollout:
-            if (record := await self._records.find(numbered(job))) is None:
+            if (record := await self._records.find(zero_padded_name(job))) is None:
                 hint = "run the command in the region where the upgrade was started"
                 raise NotFound("upgrade.no_itinerary", "no multi-region upgrade was started in this region", hint=hint)
             if (new := change(record.value)) != record.value:
-                event = _build_event(record, new.leg(region))
+                event = _build_event(record, new.get_step(region))
                 await self._records.put(record.name, new, expected=record.revision, event=event, fence=fence)
             return new
 
-        return await until_uncontended(KIND, attempt)
+        return await retry_on_conflict(KIND, attempt)
 
 
 def _build_event(before: Kept[RegionalRollout], leg: RegionStep) -> RecordEvent:
-    old, by = before.value.leg(leg.region), ""
+    old, by = before.value.get_step(leg.region), ""
     if leg.awaits:
         kind, text = "held", f"is waiting for approval of {leg.awaits} %{leg.reason and ': '}{leg.reason}"
     elif len(leg.approvals) > len(old.approvals):

@@ -10,7 +10,7 @@ from dataclasses import replace
 from dwd.base.clock import Clock
 from dwd.base.ids import CONTROL_GROUP
 from dwd.features.upgrade.core.values import Phase
-from dwd.features.upgrade.regions.core.claims import takers, upgrade_of
+from dwd.features.upgrade.regions.core.claims import list_takeover_regions, upgrade_of
 from dwd.features.upgrade.regions.core.values import CONSENTS, FULL, Claim, Consent
 from dwd.features.upgrade.store import UpgradeStore
 from dwd.meta.client import MetaClient
@@ -36,17 +36,17 @@ class Weight:
         view = self._meta.view
         if view.topology_or_none() is None or (federation := view.federation()) is None:
             return FULL
-        claim = next((record.value.live_claim for record in self._consents.known(view)), None)
+        claim = next((record.value.live_claim for record in self._consents.read_local(view)), None)
         if claim is None or claim.percent == FULL or self._was_rolled_back(claim):
             return FULL
         row = await self._meta.read_nearby(CONTROL_GROUP, GetOutlook(), deadline=self._clock.monotonic() + READ_SECONDS)
         outlook = replace(decode_value(Outlook, row.outlook), now_unix_ms=self._clock.unix_ms())
-        return claim.percent if takers(Matrix(federation, outlook), federation.own) else FULL
+        return claim.percent if list_takeover_regions(Matrix(federation, outlook), federation.own) else FULL
 
     def _was_rolled_back(self, claim: Claim) -> bool:
         """Returns whether the claimed upgrade was rolled back.
 
         This does not wait for the job, because after a rollback no node may be able to update the load balancers.
         """
-        upgrade = upgrade_of(claim, self._upgrades.known(self._meta.view))
+        upgrade = upgrade_of(claim, self._upgrades.read_cached_history(self._meta.view))
         return upgrade is not None and upgrade.phase is Phase.ROLLED_BACK

@@ -23,9 +23,9 @@ from dwd.base.errors import Corrupt, InvalidArgument, NotFound
 from dwd.base.json_form import to_json
 from dwd.base.releases import Release
 from dwd.base.units import MIB
-from dwd.features.upgrade.slots.core.manifest import WHEELS_MAX, Manifest, Wheel, signed_message, verified
+from dwd.features.upgrade.slots.core.manifest import WHEELS_MAX, Manifest, Wheel, signed_message, verify_manifest
 from dwd.runtime import portable
-from dwd.runtime.system_errors import translated
+from dwd.runtime.system_errors import translate_os_error
 
 MANIFEST = "manifest.json"
 SIGNATURE = "manifest.sig"
@@ -53,7 +53,7 @@ def pack(sources: Sequence[Path], out: Path, sign: Callable[[bytes], bytes]) -> 
             os.fsync(stream.fileno())
         scratch.replace(out)
     except OSError as error:
-        raise translated(error, f"packing {out}") from error
+        raise translate_os_error(error, f"packing {out}") from error
     finally:
         scratch.unlink(missing_ok=True)
     return manifest
@@ -91,12 +91,12 @@ class Artefact:
             )
         with _translate_read_errors(), archive.open(MANIFEST) as manifest, archive.open(SIGNATURE) as signature:
             encoded, signed = manifest.read(MANIFEST_BYTES_MAX), signature.read(MANIFEST_BYTES_MAX)
-        self.manifest, self.signer = verified(encoded, signed, trusted)
+        self.manifest, self.signer = verify_manifest(encoded, signed, trusted)
 
     @classmethod
     @contextmanager
     def open(cls, path: Path, trusted: Mapping[str, bytes]) -> Iterator[Artefact]:
-        """Opens and verifies an artifact. Raises NotFound, Corrupt, and whatever `verified` raises."""
+        """Opens and verifies an artifact. Raises NotFound, Corrupt, and whatever `verify_manifest` raises."""
         if not portable.is_file(path):
             raise NotFound(
                 "slot.no_artefact", f"file {path} not found", hint="specify a file created by `dwd slot pack`"

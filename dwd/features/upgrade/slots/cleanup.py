@@ -41,7 +41,7 @@ def prune(release_dir: ReleaseDirectory, activation: ActivationRecord | None) ->
 
     Raises NotFound if the active release is not installed.
     """
-    with release_dir.changing():
+    with release_dir.lock_for_change():
         release_dir.sweep(".new-*")
         release_dir.sweep(".old-*")
     if activation is None:

@@ -31,7 +31,7 @@ _PACKAGES = f"lib/python{sys.version_info.major}.{sys.version_info.minor}/site-p
 _SCRIPT = "#!{python} -P\nimport sys\n\nfrom {module} import {function}\n\nsys.exit({function}())\n"
 
 
-def require_fit(wheel_names: Iterable[str]) -> None:
+def require_compatible_wheels(wheel_names: Iterable[str]) -> None:
     """Raises VersionRefused for a wheel that was built for another machine or another Python."""
     supported = set(sys_tags())
     for name in wheel_names:
@@ -43,7 +43,7 @@ def require_fit(wheel_names: Iterable[str]) -> None:
             )
 
 
-def require_own(environment: Path) -> None:
+def require_trusted_owner(environment: Path) -> None:
     """Raises SafetyRefused for an environment of another user: root is about to run its code."""
     if portable.exists(environment) and (owner := environment.stat().st_uid) not in {0, os.geteuid()}:
         raise SafetyRefused(
@@ -55,7 +55,7 @@ def require_own(environment: Path) -> None:
 
 def libraries_of(environment: Path) -> Path:
     """Returns where another environment keeps its packages. Raises InvalidArgument, SafetyRefused."""
-    require_own(environment)
+    require_trusted_owner(environment)
     packages = environment.resolve() / _PACKAGES
     if not portable.is_dir(packages):
         hint = "specify a virtual environment with the same Python version"

@@ -16,7 +16,7 @@ from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.installation import Fitness
 from dwd.base.releases import SERIES, Release, Series
-from dwd.features.upgrade.slots.process import described_end, variables_for_child
+from dwd.features.upgrade.slots.process import describe_exit, variables_for_child
 from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, Slot
 
 EXAMINE_SECONDS = 240.0
@@ -132,7 +132,7 @@ async def _run_command(slot: Slot, command: str, *options: str) -> Any:
         return json.loads(stdout)
     except ValueError as error:
         stderr_tail = " ".join(stderr.decode(errors="replace").split())[-FAULT_CHARACTERS_MAX // 2 :]
-        how = described_end(process.returncode or 0)
+        how = describe_exit(process.returncode or 0)
         raise _NoAnswer(f"`dwd {command}` of {slot.release} ended with {how}: {stderr_tail}") from error
 
 

@@ -43,17 +43,17 @@ def install(
     """Installs an artifact. `libraries` is an environment that provides any dependencies that the artifact lacks.
 
     `report` gets a line before each slow step.
-    Raises AlreadyExists for another build of the release, and as `Artefact.open` and `ReleaseDirectory.changing` do.
+    Raises AlreadyExists for another build of the release, and as `Artefact.open` and `ReleaseDirectory.lock_for_change` do.
     """
     lent = libraries and environment.libraries_of(libraries)
-    with release_dir.changing(), Artefact.open(path, release_dir.trusted()) as artefact:
+    with release_dir.lock_for_change(), Artefact.open(path, release_dir.read_trusted_keys()) as artefact:
         origin = Origin(manifest=artefact.manifest, signer=artefact.signer, libraries=str(lent or ""))
-        slot = release_dir.place(Release.parse(origin.manifest.release))
+        slot = release_dir.locate_slot(Release.parse(origin.manifest.release))
         if os.path.lexists(slot.path):
             if (existing := slot.origin()) is None or existing.manifest != origin.manifest:
                 raise _make_exists_error(slot)
             return InstallResult(slot=slot, changed=False)
-        environment.require_fit(wheel.name for wheel in origin.manifest.wheels)
+        environment.require_compatible_wheels(wheel.name for wheel in origin.manifest.wheels)
         unfinished = release_dir.root / f".new-{slot.release}"
         try:
             _begin(unfinished, origin)
@@ -74,12 +74,12 @@ def install(
 def adopt(release_dir: ReleaseDirectory, root: Path) -> InstallResult:
     """Links to an environment. It needs no signature: whoever can write the directory can also add a trusted key.
 
-    Raises InvalidArgument, SafetyRefused, AlreadyExists, and whatever `ReleaseDirectory.changing` raises.
+    Raises InvalidArgument, SafetyRefused, AlreadyExists, and whatever `ReleaseDirectory.lock_for_change` raises.
     """
     target = root.resolve()
-    environment.require_own(target)
-    slot = release_dir.place(environment.release_of(target))
-    with release_dir.changing():
+    environment.require_trusted_owner(target)
+    slot = release_dir.locate_slot(environment.release_of(target))
+    with release_dir.lock_for_change():
         if os.path.lexists(slot.path):
             if slot.path.resolve() != target:
                 raise _make_exists_error(slot)

@@ -19,10 +19,10 @@ from dwd.base.errors import Conflict, Corrupt, InvalidArgument, PermissionDenied
 from dwd.base.json_form import from_json, to_json
 from dwd.base.releases import Release
 from dwd.features.upgrade.slots.core.activation import ActivationRecord
-from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, locked
+from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, hold_flock
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import PRIVATE, write_private
-from dwd.runtime.system_errors import translated
+from dwd.runtime.system_errors import translate_os_error
 
 
 class ActiveLink:
@@ -44,7 +44,7 @@ class ActiveLink:
             hint = "run the command as root or as the daemon's user"
             raise PermissionDenied("slot.not_owner", f"cannot read {self._link}", hint=hint) from error
         except OSError as error:
-            raise translated(error, f"reading {self._link}") from error
+            raise translate_os_error(error, f"reading {self._link}") from error
         except InvalidArgument as error:
             hint = "delete the link, then run `dwd slot activate RELEASE`"
             raise Corrupt("slot.bad_link", f"{self._link} does not point to a slot", hint=hint) from error
@@ -55,29 +55,29 @@ class ActiveLink:
         return activation if activation.release == release else ActivationRecord(release=release)
 
     def write(self, activation: ActivationRecord) -> None:
-        """Stores the record and updates the link. Call it inside `claimed`. Raises StorageFailed, NoSpace."""
+        """Stores the record and updates the link. Call it inside `lock_for_writing`. Raises StorageFailed, NoSpace."""
         write_private(self._directory / f"{activation.release}.json", to_json(activation))
         scratch = self._directory / ".active.new"
         try:
             scratch.unlink(missing_ok=True)
-            scratch.symlink_to(self.release_dir.place(Release.parse(activation.release)).path)
+            scratch.symlink_to(self.release_dir.locate_slot(Release.parse(activation.release)).path)
             scratch.replace(self._link)
         except OSError as error:
-            raise translated(error, f"writing {self._link}") from error
+            raise translate_os_error(error, f"writing {self._link}") from error
         OsFiles().sync_directory(self._directory)
 
     @contextmanager
-    def claimed(self) -> Iterator[None]:
+    def lock_for_writing(self) -> Iterator[None]:
         """Makes this process the only writer. Raises Conflict while a supervisor runs, StorageFailed."""
         lock = self._directory / "lock"
         OsFiles().make_directory(self._directory)
         with ExitStack() as held:
             try:
                 lock.touch(mode=PRIVATE)
-                held.enter_context(locked(lock, fcntl.LOCK_EX))
+                held.enter_context(hold_flock(lock, fcntl.LOCK_EX))
             except BlockingIOError as error:
                 hint = "stop the other supervisor; a node can have only one"
                 raise Conflict("slot.supervised", "a supervisor is already running for this node", hint=hint) from error
             except OSError as error:
-                raise translated(error, f"locking {lock}") from error
+                raise translate_os_error(error, f"locking {lock}") from error
             yield

@@ -1,4 +1,4 @@
-"""Runs a daemon as a child of the supervisor. It starts on standby, and opens no data or ports until `go`.
+"""Runs a daemon as a child of the supervisor. It starts on standby, and opens no data or ports until `leave_standby`.
 
 The supervisor is to the daemon what systemd would be: it listens to READY, STATUS and WATCHDOG (sd_notify(3)).
 `dwd.node.standby` is the child's side.
@@ -28,7 +28,7 @@ def variables_for_child() -> dict[str, str]:
     return {name: value for name, value in os.environ.items() if name not in _WITHHELD}
 
 
-def described_end(code: int) -> str:
+def describe_exit(code: int) -> str:
     return f"exit code {code}" if code >= 0 else f"signal {-code} ({signal.strsignal(-code)})"
 
 
@@ -62,7 +62,7 @@ class DaemonProcess:
         return self._process.returncode if self._process else None
 
     @property
-    def runs(self) -> bool:
+    def is_running(self) -> bool:
         """True if the process has not exited and was not asked to stop."""
         return self.exit_code is None and not self._asked_to_end
 
@@ -85,7 +85,7 @@ class DaemonProcess:
         await self._process.wait()
         return False
 
-    def go(self) -> None:
+    def leave_standby(self) -> None:
         self.began_at = self._clock.monotonic()
         with suppress(OSError):  # it has ended, which `ended` tells
             self._turn.send(b"\n")

@@ -21,16 +21,16 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from dwd.base.errors import AlreadyExists, Busy, Corrupt, InvalidArgument, NotFound, PermissionDenied, SafetyRefused
-from dwd.base.escaping import shell_word
+from dwd.base.escaping import quote_for_shell
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json
-from dwd.base.releases import Release, releases_among
+from dwd.base.releases import Release, parse_releases
 from dwd.base.user_files import read_keys
 from dwd.features.upgrade.slots.core.manifest import Manifest
 from dwd.runtime import portable
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import write_private
-from dwd.runtime.system_errors import translated
+from dwd.runtime.system_errors import translate_os_error
 
 ORIGIN = "slot.json"
 _PUBLIC_KEY = re.compile(rb"[0-9a-f]{64}")
@@ -72,9 +72,9 @@ class ReleaseDirectory:
 
     def releases(self) -> tuple[Release, ...]:
         """Returns the installed releases, oldest first. One whose Python is missing is listed, but fails its check."""
-        return releases_among(folder.parent.name for folder in self.root.glob("*/bin"))
+        return parse_releases(folder.parent.name for folder in self.root.glob("*/bin"))
 
-    def place(self, release: Release) -> Slot:
+    def locate_slot(self, release: Release) -> Slot:
         """Returns the release's slot, whether or not the release is installed."""
         return Slot(release=release, path=self.root / str(release))
 
@@ -86,9 +86,9 @@ class ReleaseDirectory:
                 f"{release} is not installed in {self.root} (installed: {', '.join(map(str, installed)) or 'none'})",
                 hint="run `dwd slot install ARTEFACT` on that node",
             )
-        return self.place(release)
+        return self.locate_slot(release)
 
-    def trusted(self) -> dict[str, bytes]:
+    def read_trusted_keys(self) -> dict[str, bytes]:
         """Returns the trusted public keys by name.
 
         Raises SafetyRefused if another user could have added a key, and InvalidArgument for an invalid key.
@@ -103,7 +103,7 @@ class ReleaseDirectory:
                     f"another user can modify {path}, which controls the trusted keys",
                     hint=(
                         f"check that {folder} contains only your keys; then chown root and chmod go-w "
-                        f"{shell_word(path)}"
+                        f"{quote_for_shell(path)}"
                     ),
                 )
         return {path.stem: _read_public_key(path) for path in paths}
@@ -111,7 +111,7 @@ class ReleaseDirectory:
     def trust(self, key_file: Path) -> bool:
         """Adds a trusted key, and returns whether it is new. Raises InvalidArgument, AlreadyExists."""
         key, target = _read_public_key(key_file), self.root / "trusted" / f"{key_file.stem}.pub"
-        with self.changing():
+        with self.lock_for_change():
             if portable.exists(target):
                 if _read_public_key(target) == key:
                     return False
@@ -126,11 +126,11 @@ class ReleaseDirectory:
 
     def remove(self, release: Release) -> None:
         """Removes a slot, or only the link to an adopted one. Raises NotFound, SafetyRefused while it is in use."""
-        with self.changing(), ExitStack() as held:
+        with self.lock_for_change(), ExitStack() as held:
             slot = self.slot(release)
             self._require_no_borrower(slot)
             try:
-                held.enter_context(locked(slot.path, fcntl.LOCK_EX))
+                held.enter_context(hold_flock(slot.path, fcntl.LOCK_EX))
             except BlockingIOError as error:
                 hint = "switch to another release, or restart the supervisor if it runs from this slot"
                 raise SafetyRefused("slot.in_use", f"a process is running from {slot.path}", hint=hint) from error
@@ -141,13 +141,13 @@ class ReleaseDirectory:
 
     def _require_no_borrower(self, lender: Slot) -> None:
         for release in self.releases():
-            origin = self.place(release).origin()
+            origin = self.locate_slot(release).origin()
             if origin is not None and Path(origin.libraries).is_relative_to(self.root.resolve() / lender.path.name):
                 hint = f"remove {release} first"
                 raise SafetyRefused("slot.in_use", f"{release} uses the libraries of {lender.release}", hint=hint)
 
     def sweep(self, pattern: str) -> None:
-        """Deletes what unfinished changes left. Call it inside `changing`."""
+        """Deletes what unfinished changes left. Call it inside `lock_for_change`."""
         for path in self.root.glob(pattern):
             if path.is_symlink():
                 path.unlink()
@@ -155,7 +155,7 @@ class ReleaseDirectory:
                 shutil.rmtree(path)
 
     @contextmanager
-    def changing(self) -> Iterator[None]:
+    def lock_for_change(self) -> Iterator[None]:
         """Locks the directory for one change. Files created meanwhile are world-readable, and only their owner can
         write them.
 
@@ -166,7 +166,7 @@ class ReleaseDirectory:
             self.root.mkdir(parents=True, exist_ok=True)
             # Not the directory itself: whoever can open a file can lock it, and so keep root from installing.
             (self.root / ".lock").touch(mode=0o600)
-            with locked(self.root / ".lock", fcntl.LOCK_EX):
+            with hold_flock(self.root / ".lock", fcntl.LOCK_EX):
                 yield
         except BlockingIOError as error:
             raise Busy(
@@ -177,13 +177,13 @@ class ReleaseDirectory:
                 "slot.not_root", f"cannot write {error.filename}", hint="run the command as root"
             ) from error
         except OSError as error:
-            raise translated(error, f"changing {self.root}") from error
+            raise translate_os_error(error, f"changing {self.root}") from error
         finally:
             os.umask(before)
 
 
 @contextmanager
-def locked(path: Path, how: int) -> Iterator[None]:
+def hold_flock(path: Path, how: int) -> Iterator[None]:
     """Holds a flock on a file or directory. Raises BlockingIOError if a conflicting lock is held."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
@@ -201,7 +201,7 @@ def in_use(environment: Path) -> Iterator[None]:
     """
     with ExitStack() as held:
         with suppress(BlockingIOError):
-            held.enter_context(locked(environment, fcntl.LOCK_SH))
+            held.enter_context(hold_flock(environment, fcntl.LOCK_SH))
         yield
 
 

@@ -25,7 +25,7 @@ from dwd.base.releases import Release
 from dwd.features.upgrade.slots.core import activation as stints
 from dwd.features.upgrade.slots.core.activation import ActivationRecord, ActivationStatus
 from dwd.features.upgrade.slots.link import ActiveLink
-from dwd.features.upgrade.slots.process import DaemonProcess, described_end
+from dwd.features.upgrade.slots.process import DaemonProcess, describe_exit
 from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, Slot
 from dwd.runtime.tasks import Tasks
 
@@ -79,7 +79,7 @@ class Supervisor:
 
     def look(self) -> Installation:
         daemon = self._daemon
-        running = daemon is not None and daemon.slot.release == self._active and daemon.runs
+        running = daemon is not None and daemon.slot.release == self._active and daemon.is_running
         return Installation(
             active=self._active,
             installed=self._release_dir.releases(),
@@ -93,7 +93,7 @@ class Supervisor:
     def switch(self, release: Release) -> None:
         """Activates the release, and returns once the link is durable. Raises NotFound, StorageFailed, NoSpace."""
         self._release_dir.slot(release)
-        activation = stints.ordered(self._activation, str(release), self._clock.unix_ms())
+        activation = stints.record_activation(self._activation, str(release), self._clock.unix_ms())
         if activation != self._written:
             self._link.write(activation)
             self._written = activation
@@ -121,7 +121,7 @@ class Supervisor:
                 watchers.spawn(successor.ended(), name="end").add_done_callback(lambda _: self._news.set())
             return None
         if daemon.exit_code is not None:
-            await self._count_crash(daemon, described_end(daemon.exit_code))
+            await self._count_crash(daemon, describe_exit(daemon.exit_code))
             return None
         if daemon.ready_at is None:
             return self._check_readiness(daemon)
@@ -136,7 +136,7 @@ class Supervisor:
         """Replaces the daemon and returns the new one, or None if it failed to load or another switch arrived."""
         release = self._active
         self._report_status(f"starting {release}")
-        successor = DaemonProcess(self._release_dir.place(release), self._clock, self._news.set)
+        successor = DaemonProcess(self._release_dir.locate_slot(release), self._clock, self._news.set)
         try:
             failure = await self._load(successor)
             if not failure and release == self._active:
@@ -146,7 +146,7 @@ class Supervisor:
             if failure:
                 self._count_failed_load(failure)
                 return None
-            successor.go()
+            successor.leave_standby()
             self._daemon = successor
             _log.info("daemon started", release=str(release), pid=successor.pid)
             return successor
@@ -165,12 +165,12 @@ class Supervisor:
             return f"no response within {timeouts.ready_seconds:g} s"
         except OSError as error:
             return str(error)
-        return described_end(successor.exit_code or 0)
+        return describe_exit(successor.exit_code or 0)
 
     def _count_failed_load(self, how: str) -> None:
         _log.error("daemon failed to load", release=self._activation.release, how=how)
         if self._activation.standing is ActivationStatus.PROBATION:
-            self._note(stints.given_up(self._activation, f"failed to load: {how}"))
+            self._note(stints.fall_back_to_previous(self._activation, f"failed to load: {how}"))
         else:
             self._pause(how)
 
@@ -185,7 +185,7 @@ class Supervisor:
         self._pause_seconds = stints.longer_pause(self._pause_seconds)
         self._start_at = self._clock.monotonic() + self._pause_seconds
         self._report_status(f"{self._activation.release} ended with {how}; restarting in {self._pause_seconds:g} s")
-        self._note(stints.crashed(self._activation, how))
+        self._note(stints.record_crash(self._activation, how))
 
     def _check_readiness(self, daemon: DaemonProcess) -> float | None:
         """Enforces a new release's readiness deadline. One that was ready before may wait for its cluster forever."""
@@ -193,7 +193,9 @@ class Supervisor:
             return math.inf
         if self._clock.monotonic() < (due := daemon.began_at + self._patience.ready_seconds):
             return due
-        self._note(stints.given_up(self._activation, f"was not ready within {self._patience.ready_seconds:g} s"))
+        self._note(
+            stints.fall_back_to_previous(self._activation, f"was not ready within {self._patience.ready_seconds:g} s")
+        )
         return None
 
     async def _check_health(self, daemon: DaemonProcess, ready_at: float) -> float | None:
@@ -203,7 +205,7 @@ class Supervisor:
             await self._count_crash(daemon, f"no heartbeat for {timeouts.watchdog_seconds:g} s")
             return None
         self._report_status(f"{daemon.slot.release}: {daemon.status}")
-        self._note(stints.served(self._activation, now - ready_at, probation_seconds=timeouts.probation_seconds))
+        self._note(stints.record_uptime(self._activation, now - ready_at, probation_seconds=timeouts.probation_seconds))
         if self._activation.standing is ActivationStatus.PROBATION:
             return min(silent_at, ready_at + timeouts.probation_seconds)
         return silent_at

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from dwd.base.installation import Fitness, Installation
 from dwd.base.releases import Release
-from dwd.features.upgrade.ports import Confirm, unconditionally
+from dwd.features.upgrade.ports import Confirm, confirm_always
 from dwd.features.upgrade.slots.rpc.client import SupervisorClient
 from dwd.meta.core.control.rows import NodeRow
 from dwd.net.rpc.channels import Channels
@@ -27,7 +27,7 @@ class SlotSwitcher:
     async def examine(self, node: NodeRow, release: Release) -> Fitness:
         return await self._create_client(node).examine(release)
 
-    async def switch(self, node: NodeRow, release: Release, confirm: Confirm = unconditionally) -> None:
+    async def switch(self, node: NodeRow, release: Release, confirm: Confirm = confirm_always) -> None:
         await self._create_client(node).switch(release, confirm)
 
     def _create_client(self, node: NodeRow) -> SupervisorClient:

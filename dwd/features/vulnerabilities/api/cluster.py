@@ -13,9 +13,9 @@ from dwd.base.errors import DwError, VersionRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.base.json_form import to_json
-from dwd.base.units import natural
+from dwd.base.units import natural_sort_key
 from dwd.features.vulnerabilities.api.messages import component_of, scans_of
-from dwd.features.vulnerabilities.core.values import Component, NodeScan, ScanOutcome, merged
+from dwd.features.vulnerabilities.core.values import Component, NodeScan, ScanOutcome, merge_components
 from dwd.features.vulnerabilities.local_scan import LocalScan
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
@@ -63,7 +63,9 @@ class ClusterScans:
 
         silent = await self._ask_others(ask)
         local = [replace(component, places=(self.own.node,)) for component in await self.own.components()]
-        gaps = tuple(f"{name} did not report its components: {silent[name]}" for name in sorted(silent, key=natural))
+        gaps = tuple(
+            f"{name} did not report its components: {silent[name]}" for name in sorted(silent, key=natural_sort_key)
+        )
         return Inventory(components=await asyncio.to_thread(_merge_inventories, local, nodes_by_reply), gaps=gaps)
 
     async def last_scans(self) -> tuple[NodeScan, ...]:
@@ -75,7 +77,7 @@ class ClusterScans:
 
         silent = await self._ask_others(ask)
         scans += [NodeScan(node=name, verdict=ScanOutcome.UNKNOWN, doubts=(why,)) for name, why in silent.items()]
-        return tuple(sorted(scans, key=lambda scan: natural(scan.node)))
+        return tuple(sorted(scans, key=lambda scan: natural_sort_key(scan.node)))
 
     async def evidence(self) -> dict[str, bytes]:
         """Returns the SBOM of the cluster and the last scans of its nodes, by the names of their files."""
@@ -109,7 +111,9 @@ def _merge_inventories(local: list[Component], nodes_by_reply: Mapping[bytes, li
         for encoded, names in nodes_by_reply.items()
         for component in pb.Inventory.FromString(encoded).components
     )
-    components = merged(
+    components = merge_components(
         [*local, *(replace(component_of(component), places=tuple(names)) for component, names in reply)]
     )
-    return tuple(replace(component, places=tuple(sorted(component.places, key=natural))) for component in components)
+    return tuple(
+        replace(component, places=tuple(sorted(component.places, key=natural_sort_key))) for component in components
+    )

@@ -67,7 +67,7 @@ def encode(
     return signed + sign(signed).hex().encode() + b"\n" + body
 
 
-def consult(
+def look_up_advisories(
     lines: Iterator[bytes], key: Ed25519PublicKey, components: Sequence[Component], *, now_unix_ms: int, days_max: int
 ) -> AdvisorySet:
     """Returns the components' advisories. A stale database marks the result as incomplete. Raises Corrupt."""

@@ -7,13 +7,13 @@ from packaging.utils import canonicalize_name
 
 from dwd.base.errors import InvalidArgument
 from dwd.features.vulnerabilities.core.values import Component
-from dwd.features.vulnerabilities.core.versions import normal
+from dwd.features.vulnerabilities.core.versions import normalize_version
 
 _HINT = "use a file that pins every package to an exact version, such as the output of `pip freeze`"
 _INCLUDING = ("-r", "-e", "--requirement", "--editable")
 
 
-def pins(text: str, name: str) -> list[Component]:
+def parse_pins(text: str, name: str) -> list[Component]:
     """Returns the pinned packages of all platforms. Raises InvalidArgument for an unpinned line, which would look clean
     if skipped.
     """
@@ -40,4 +40,4 @@ def _parse_pin(line: str) -> tuple[str, str] | None:
     exact = [
         spec.version for spec in requirement.specifier if spec.operator in {"==", "==="} and "*" not in spec.version
     ]
-    return (canonicalize_name(requirement.name), normal(exact[0])) if exact else None
+    return (canonicalize_name(requirement.name), normalize_version(exact[0])) if exact else None

@@ -26,7 +26,7 @@ from dwd.features.vulnerabilities.core.values import (
     sanitized,
     worst_first,
 )
-from dwd.features.vulnerabilities.core.versions import affects, fix_for, ordered
+from dwd.features.vulnerabilities.core.versions import affects, fix_for, parse_comparable_version
 
 _PREFERRED = ("CVE-", "GHSA-")
 """The prefixes of names to use as a vulnerability's id, in order of preference."""
@@ -48,7 +48,9 @@ def evaluate(
     before: Scan | None = None,
 ) -> Scan:
     """Returns the scan of the components. `before` is the previous scan of the same target."""
-    unordered = (component for component in components if ordered(component.version, component.subject) is None)
+    unordered = (
+        component for component in components if parse_comparable_version(component.version, component.subject) is None
+    )
     doubts = (*knowledge.doubts, *(f"the version of {component} cannot be compared" for component in unordered))
     newest = max(knowledge.database_unix_ms, before.newest_database_unix_ms if before else 0)
     if 0 < knowledge.database_unix_ms < newest:
@@ -94,7 +96,7 @@ def _match_advisories(components: Iterable[Component], knowledge: AdvisorySet) -
     for advisory in knowledge.advisories:
         by_subject[advisory.subject].append(advisory)
     for component in components:
-        if (version := ordered(component.version, component.subject)) is None:
+        if (version := parse_comparable_version(component.version, component.subject)) is None:
             continue
         for names, related in _group_by_aliases(by_subject[component.subject]):
             if hits := [entry for entry in related if affects(entry, version)]:
@@ -136,7 +138,7 @@ def _apply_policy(finding: Vulnerability, fail_on: Severity, ignores: Iterable[I
     ignored = next(
         (f"until {ignore.until}: {sanitized(ignore.reason)}" for ignore in ignores if ignore.covers(finding)), ""
     )
-    return replace(finding, ignored=ignored, fails=not ignored and finding.reaches(fail_on))
+    return replace(finding, ignored=ignored, fails=not ignored and finding.meets_severity(fail_on))
 
 
 def _describe_unlisted(components: Iterable[Component]) -> Iterator[str]:

@@ -20,7 +20,7 @@ from dwd.features.vulnerabilities.core.external import ExternalModel, Word
 from dwd.features.vulnerabilities.core.products import Product, product_of
 from dwd.features.vulnerabilities.core.ratings import rating_of
 from dwd.features.vulnerabilities.core.values import CPE, VERSIONS_UNKNOWN, Advisory, Rating, VersionRange, sanitized
-from dwd.features.vulnerabilities.core.versions import ordered
+from dwd.features.vulnerabilities.core.versions import parse_comparable_version
 
 _ANY = frozenset({"*", "-"})
 _NAMESAKES = frozenset({"ruby"})
@@ -114,7 +114,7 @@ class Cve(ExternalModel):
         """Returns the ranges stated by the CVE's authors, or None if unknown versions may be affected."""
         named = [entry for statement in self.affected for entry in statement.entries if entry.name]
         own = [
-            entry.spans() for entry in named if product.is_called(entry.name) and entry.vendor.lower() not in _NAMESAKES
+            entry.spans() for entry in named if product.has_name(entry.name) and entry.vendor.lower() not in _NAMESAKES
         ]
         spans = [span for entry_spans in own for span in entry_spans or ()]
         if self.configurations:  # NVD has analysed it and names other products, so only definite versions count
@@ -123,7 +123,7 @@ class Cve(ExternalModel):
             return None if None in own else spans
         if named:  # the versions of a distribution's package are not those of the library
             has_other_upstream = any(entry.versions and not (entry.vendor or entry.product) for entry in named)
-            packaged = (entry for entry in named if product.is_called(entry.package) and entry.package != entry.name)
+            packaged = (entry for entry in named if product.has_name(entry.package) and entry.package != entry.name)
             concerns = not has_other_upstream and any(entry.spans() != () for entry in packaged)
         else:
             concerns = bool(self.cna and self.cna == product.cna) or product.is_named_in(self._get_description())
@@ -232,7 +232,7 @@ class Affected(ExternalModel):
 
 
 def _parse_bound(text: str, *, is_after: bool = False) -> _Bound:
-    if (version := ordered(text, CPE)) is None:
+    if (version := parse_comparable_version(text, CPE)) is None:
         raise ValueError("the version cannot be ordered")
     return _Bound(version=version, is_after=is_after, text=sanitized(text))
 

@@ -15,7 +15,7 @@ from dwd.base.formats.advisories import Severity
 from dwd.features.vulnerabilities.core.external import ExternalModel, Word
 from dwd.features.vulnerabilities.core.ratings import rating_of
 from dwd.features.vulnerabilities.core.values import PYPI, VERSIONS_UNKNOWN, Advisory, Rating, VersionRange, sanitized
-from dwd.features.vulnerabilities.core.versions import ordered, within
+from dwd.features.vulnerabilities.core.versions import parse_comparable_version, within
 
 _LABELS = {"moderate": Severity.MEDIUM} | {severity.value: severity for severity in Severity}
 _MALICIOUS = "MAL-"
@@ -97,12 +97,12 @@ def _parse_affected(affected: _Affected, subject: str) -> tuple[tuple[VersionRan
         events = [
             (kind, sanitized(text)) for event in version_range.events for kind, text in event.items() if kind in _RANKS
         ]
-        places = {text: place for _, text in events if (place := ordered(text, subject))}
+        places = {text: place for _, text in events if (place := parse_comparable_version(text, subject))}
         if all(text in places for _, text in events):
             spans += _build_ranges(sorted(events, key=lambda event: (places[event[1]], _RANKS[event[0]])))
         elif not affected.versions:
             spans += _build_ranges(events)
-    listed = ((text, ordered(text, subject)) for text in affected.versions or ())
+    listed = ((text, parse_comparable_version(text, subject)) for text in affected.versions or ())
     others = (text for text, version in listed if version and not any(within(version, s, subject) for s in spans))
     return tuple(spans), tuple(others)
 

@@ -19,7 +19,7 @@ class Product:
     cna: str = ""
     """NVD's identifier of the project's own CVE Numbering Authority, whose descriptions seldom name the product."""
 
-    def is_called(self, name: str) -> bool:
+    def has_name(self, name: str) -> bool:
         return name.strip().lower() in {self.name, *self.keywords}
 
     def is_named_in(self, text: str) -> bool:

@@ -127,7 +127,7 @@ class Vulnerability:
     def state(self) -> str:
         return "ignored" if self.ignored else "fails" if self.fails else "tolerated"
 
-    def reaches(self, threshold: Severity) -> bool:
+    def meets_severity(self, threshold: Severity) -> bool:
         """Returns whether the severity meets the threshold. An unrated finding counts as high."""
         order = list(Severity)
         return order.index(self.rating.severity if self.rating else Severity.HIGH) >= order.index(threshold)
@@ -164,7 +164,7 @@ class NodeScan:
     notes: tuple[str, ...] = ()
 
 
-def merged(components: Iterable[Component]) -> tuple[Component, ...]:
+def merge_components(components: Iterable[Component]) -> tuple[Component, ...]:
     """Returns each version of each component once, with all of its places."""
     by_version: dict[tuple[str, str, str], list[Component]] = defaultdict(list)
     for component in components:
@@ -182,7 +182,7 @@ def merged(components: Iterable[Component]) -> tuple[Component, ...]:
 
 def worst_first(one: Vulnerability) -> tuple[bool, int, float, str, str]:
     score = one.rating.score if one.rating and one.rating.score else 0.0
-    return bool(one.ignored), -sum(map(one.reaches, Severity)), -score, one.component.name, one.id
+    return bool(one.ignored), -sum(map(one.meets_severity, Severity)), -score, one.component.name, one.id
 
 
 def sanitized(text: str) -> str:

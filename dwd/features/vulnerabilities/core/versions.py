@@ -17,12 +17,12 @@ from dwd.features.vulnerabilities.core.values import CPE, Advisory, VersionRange
 _LETTERED = re.compile(r"(\d+(?:\.\d+)*)([a-z]{1,2})")
 
 
-def normal(text: str) -> str:
+def normalize_version(text: str) -> str:
     """Normalizes a package version, so that "v1.0" in metadata equals "1.0" in a lock file."""
     return canonicalize_version(text, strip_trailing_zero=False)
 
 
-def ordered(text: str, subject: str) -> Version | None:
+def parse_comparable_version(text: str, subject: str) -> Version | None:
     """Parses a version, or returns None if it is invalid. For native libraries, "1.1.1a" follows "1.1.1"."""
     if subject.startswith(CPE) and (match := _LETTERED.fullmatch(text)):
         text = f"{match[1]}.post{sum(ord(letter) - ord('a') + 1 for letter in match[2])}"
@@ -35,13 +35,15 @@ def ordered(text: str, subject: str) -> Version | None:
 def within(version: Version, span: VersionRange, subject: str) -> bool:
     """Returns whether the version is in the range. An invalid bound is open: a false alarm is better than a miss."""
     tests = ((span.first, operator.ge), (span.after, operator.gt), (span.last, operator.le), (span.fixed, operator.lt))
-    return all(holds(version, bound) for text, holds in tests if text and (bound := ordered(text, subject)))
+    return all(
+        holds(version, bound) for text, holds in tests if text and (bound := parse_comparable_version(text, subject))
+    )
 
 
 def affects(advisory: Advisory, version: Version) -> bool:
     subject = advisory.subject
     return any(within(version, span, subject) for span in advisory.spans) or any(
-        ordered(text, subject) == version for text in advisory.versions
+        parse_comparable_version(text, subject) == version for text in advisory.versions
     )
 
 
@@ -52,7 +54,7 @@ def fix_for(version: Version, advisories: Iterable[Advisory]) -> str:
         fix: span.fixed
         for advisory in reported
         for span in advisory.spans
-        if (fix := ordered(span.fixed, advisory.subject))
+        if (fix := parse_comparable_version(span.fixed, advisory.subject))
     }
     later = (fix for fix in sorted(fixes) if fix > version and not any(affects(advisory, fix) for advisory in reported))
     return next((fixes[fix] for fix in later), "")

@@ -15,7 +15,7 @@ from dwd.base.frozen import frozen
 from dwd.features.vulnerabilities.core.external import read
 from dwd.features.vulnerabilities.core.osv import OsvRecord
 from dwd.features.vulnerabilities.core.values import Advisory, AdvisorySet, Component, Rating
-from dwd.features.vulnerabilities.core.versions import ordered
+from dwd.features.vulnerabilities.core.versions import parse_comparable_version
 from dwd.features.vulnerabilities.online import programs
 from dwd.features.vulnerabilities.online.nvd import Nvd
 from dwd.features.vulnerabilities.online.web import RetryPolicy, fetch
@@ -37,13 +37,13 @@ async def ask(online: Online, components: Sequence[Component]) -> AdvisorySet:
     products, nvd = {component.cpe for component in components if component.cpe}, Nvd(online.nvd_url, retry_policy)
 
     async def query_osv() -> list[Advisory]:
-        advisories = await programs.audited(programs.located(online.pip_audit), packages, online.osv_url)
+        advisories = await programs.run_pip_audit(programs.locate_program(online.pip_audit), packages, online.osv_url)
         return await _add_ratings(
             advisories, {"": partial(_fetch_osv_rating, online.osv_url, retry_policy), "CVE-": nvd.rating}
         )
 
     async def query_index() -> list[Advisory]:
-        return await programs.yanked(programs.located(online.pip_audit), packages)
+        return await programs.find_yanked_releases(programs.locate_program(online.pip_audit), packages)
 
     invalid = (component for component in components if not component.cpe and component not in packages)
     known = AdvisorySet(
@@ -51,13 +51,16 @@ async def ask(online: Online, components: Sequence[Component]) -> AdvisorySet:
     )
     known += await _query_source("OSV through pip-audit", query_osv)
     known += await _query_source("the package index through pip", query_index)
-    return known + await _query_source("NVD", partial(nvd.about, products)) if products else known
+    return known + await _query_source("NVD", partial(nvd.fetch_product_advisories, products)) if products else known
 
 
 def _is_pin(package: Component) -> bool:
     """Returns whether the package is a plain pin, which pip cannot mistake for an option."""
     with suppress(InvalidName):
-        return bool(canonicalize_name(package.name, validate=True) and ordered(package.version, package.subject))
+        return bool(
+            canonicalize_name(package.name, validate=True)
+            and parse_comparable_version(package.version, package.subject)
+        )
     return False
 
 

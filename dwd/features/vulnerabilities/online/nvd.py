@@ -24,7 +24,7 @@ class Nvd:
     def __init__(self, url: str, patience: RetryPolicy) -> None:
         self._url, self._patience = url, patience
 
-    async def about(self, products: Iterable[str]) -> list[Advisory]:
+    async def fetch_product_advisories(self, products: Iterable[str]) -> list[Advisory]:
         """Returns the advisories of all versions of the products, also those to which NVD has added no CPE."""
         advisories: list[Advisory] = []
         for product in sorted(products):

@@ -21,8 +21,8 @@ from dwd.base.units import KIB, MIB, first_few
 from dwd.features.vulnerabilities.core.external import ExternalModel, Word, read
 from dwd.features.vulnerabilities.core.reports import YANKED
 from dwd.features.vulnerabilities.core.values import Advisory, Component, VersionRange, sanitized
-from dwd.features.vulnerabilities.core.versions import ordered
-from dwd.runtime.processes import ended
+from dwd.features.vulnerabilities.core.versions import parse_comparable_version
+from dwd.runtime.processes import wait_for_exit
 
 RUN_SECONDS = 600.0
 OUTPUT_BYTES_MAX = 16 * MIB
@@ -58,14 +58,14 @@ class _Installation(ExternalModel):
     install: tuple[_Release, ...]
 
 
-def located(pip_audit: str) -> Path:
+def locate_program(pip_audit: str) -> Path:
     """Resolves a path, or a program name on the PATH. Raises Unavailable."""
     if (path := shutil.which(pip_audit)) is None:
         raise Unavailable("advisories.no_program", f"{pip_audit} is not installed")
     return Path(path).resolve()
 
 
-async def audited(program: Path, packages: Sequence[Component], osv_url: str) -> list[Advisory]:
+async def run_pip_audit(program: Path, packages: Sequence[Component], osv_url: str) -> list[Advisory]:
     """Runs pip-audit, and returns unrated advisories for the given versions. Raises Unavailable, Corrupt."""
     advisories = []
     options = ("--vulnerability-service", "osv", "--osv-url", f"{osv_url.rstrip('/')}/query", "--format", "json")
@@ -83,7 +83,7 @@ async def audited(program: Path, packages: Sequence[Component], osv_url: str) ->
     return advisories
 
 
-async def yanked(program: Path, packages: Sequence[Component]) -> list[Advisory]:
+async def find_yanked_releases(program: Path, packages: Sequence[Component]) -> list[Advisory]:
     """Returns an advisory for each release that was yanked from pip's configured index.
 
     Raises Corrupt, and Unavailable, including for a deleted release.
@@ -117,8 +117,12 @@ def _require_all(batch: Iterable[Component], answered: Iterable[str]) -> None:
 
 def _build_advisory(reported: _Vulnerability, package: Component) -> Advisory:
     subject = package.subject
-    version = ordered(package.version, subject)
-    later = (fix for fix in reported.fix_versions if (parsed := ordered(fix, subject)) and version and parsed > version)
+    version = parse_comparable_version(package.version, subject)
+    later = (
+        fix
+        for fix in reported.fix_versions
+        if (parsed := parse_comparable_version(fix, subject)) and version and parsed > version
+    )
     fix = next(later, "")
     span = (
         VersionRange(first=package.version, fixed=fix)
@@ -157,10 +161,10 @@ async def _run(words: Sequence[str], packages: Iterable[Component], *, fine: set
             )
             try:
                 async with asyncio.timeout(RUN_SECONDS):
-                    code = await ended(child)
+                    code = await wait_for_exit(child)
             finally:
                 child.kill()
-                await ended(child)
+                await wait_for_exit(child)
             out.seek(0)
             err.seek(max(0, err.tell() - KIB))
             text, complaint = out.read(OUTPUT_BYTES_MAX), err.read(KIB).decode(errors="replace")

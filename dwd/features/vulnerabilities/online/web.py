@@ -15,7 +15,7 @@ import aiohttp
 from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.units import KIB, MIB
-from dwd.net.http.egress import ANYWHERE, HTTP_FAILURES, failure_of
+from dwd.net.http.egress import ANYWHERE, HTTP_FAILURES, describe_http_failure
 from dwd.net.http.tls import client_context
 
 ANSWER_BYTES_MAX = 16 * MIB
@@ -63,4 +63,4 @@ async def _get(url: str, query: Mapping[str, str], seconds: float) -> tuple[int,
     except aiohttp.ClientConnectorDNSError as error:
         raise Unavailable("advisories.unreachable", f"cannot resolve {error.host}") from None
     except HTTP_FAILURES as error:
-        raise Unavailable("advisories.unreachable", failure_of(error, seconds)) from None
+        raise Unavailable("advisories.unreachable", describe_http_failure(error, seconds)) from None

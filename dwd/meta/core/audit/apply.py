@@ -17,9 +17,9 @@ from dwd.base.formats.audit.records import GENESIS, HASH_BYTES, record_hash
 from dwd.base.formats.audit.roots import ROOT_RECORDS_MAX
 from dwd.base.ids import Stamp, stamp_ms
 from dwd.base.units import HOUR_MS
-from dwd.meta.core.audit.chunks import in_chunks, join_events, summary_of
+from dwd.meta.core.audit.chunks import join_events, split_into_chunks, summary_of
 from dwd.meta.core.audit.commands import AppendActs, CutRoot, SignRoot, TrailCommand, TrimTrail
-from dwd.meta.core.audit.rows import audit_log_row, root_numbered, roots_made
+from dwd.meta.core.audit.rows import audit_log_row, count_roots, find_root
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import INTEGER_MAX, At, Tx
 
@@ -96,10 +96,10 @@ class _Chain:
 
     def cut(self) -> None:
         """Creates a Merkle root over the records that have none, if there are any."""
-        row, number = self.row, roots_made(self._tx) + 1
+        row, number = self.row, count_roots(self._tx) + 1
         if row.last == row.cut:
             return
-        before = root_numbered(self._tx, number - 1)
+        before = find_root(self._tx, number - 1)
         previous = GENESIS if before is None else before.digest
         root = (number, row.cut + 1, row.last, row.stamp, self._tree.root(), row.hash, previous)
         self._tx.run("INSERT INTO roots VALUES (?, ?, ?, ?, ?, ?, ?, x'')", root)
@@ -125,7 +125,7 @@ def _append(tx: Tx, chain: _Chain, command: AppendActs, at: At) -> bool:
     if last_batch is not None and command.number <= last_batch[0]:
         return False
     try:
-        chunks = [(events, *summary_of(events)) for events in in_chunks(command.acts)]
+        chunks = [(events, *summary_of(events)) for events in split_into_chunks(command.acts)]
     except ValueError as error:
         raise InvalidArgument(
             "audit.malformed",
@@ -147,7 +147,7 @@ def _append(tx: Tx, chain: _Chain, command: AppendActs, at: At) -> bool:
 
 
 def _sign(tx: Tx, chain: _Chain, command: SignRoot) -> None:
-    root = root_numbered(tx, command.number)
+    root = find_root(tx, command.number)
     if root is None or root.digest != command.digest or command.number > chain.row.signed + 1:
         raise Conflict(
             "audit.other_root",
@@ -160,7 +160,7 @@ def _sign(tx: Tx, chain: _Chain, command: SignRoot) -> None:
 
 def _trim(tx: Tx, chain: _Chain, number: int) -> bool:
     """Deletes the oldest spans up to a signed root. Returns whether more remain to be deleted."""
-    root = root_numbered(tx, number)
+    root = find_root(tx, number)
     if root is None or number > chain.row.signed:
         raise InvalidArgument("audit.no_such_root", f"the trail has no signed root {number}")  # stored text
     spans = list(tx.rows("SELECT last FROM spans WHERE first <= ? ORDER BY first LIMIT ?", (root.last, TRIMMED_SPANS)))

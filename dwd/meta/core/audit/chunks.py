@@ -29,7 +29,7 @@ _LENGTH = struct.Struct(">I")
 PACKED_HEAD = struct.Struct(">QQQ32s32sI")
 
 
-def in_chunks(acts: Sequence[bytes]) -> Iterator[Sequence[bytes]]:
+def split_into_chunks(acts: Sequence[bytes]) -> Iterator[Sequence[bytes]]:
     start = size = 0
     for end, event in enumerate(acts, 1):
         size += len(event)

@@ -17,7 +17,7 @@ from dwd.base.ids import Stamp
 from dwd.base.units import MIB
 from dwd.meta.core.audit.chunks import INDEXED, PACKED_HEAD, split_events, term_of
 from dwd.meta.core.audit.commands import GetTrailHead, ListRoots, RootsAnswer, Selection, SelectRecords, TrailHead
-from dwd.meta.core.audit.rows import AuditLogRow, audit_log_row, root_numbered, roots_between, roots_made, voters_of
+from dwd.meta.core.audit.rows import AuditLogRow, audit_log_row, count_roots, find_root, roots_between, voters_of
 from dwd.meta.core.query import Query
 from dwd.meta.core.tx import INTEGER_MAX, Reader, Row
 
@@ -61,7 +61,7 @@ def _head(reader: Reader) -> TrailHead:
     if (row.first - 1 if newest is None else newest[0] + len(_verify_chunk(reader, row, newest)[0]) - 1) != row.last:
         raise _build_chain_error(row.last)
     (index,) = reader.row("SELECT log_index FROM position") or (0,)
-    signed = root_numbered(reader, row.signed)
+    signed = find_root(reader, row.signed)
     return TrailHead(
         index=index,
         holders=voters_of(reader),
@@ -69,7 +69,7 @@ def _head(reader: Reader) -> TrailHead:
         last=row.last,
         hash=row.hash,
         stamp=Stamp(row.stamp),
-        roots=roots_made(reader),
+        roots=count_roots(reader),
         signed=row.signed,
         cut=row.cut,
         rooted=0 if signed is None else signed.last,

@@ -55,7 +55,7 @@ def cluster_of(reader: Reader) -> ClusterId:
     return ClusterId((reader.row("SELECT cluster FROM position") or ("",))[0])
 
 
-def roots_made(reader: Reader) -> int:
+def count_roots(reader: Reader) -> int:
     return int((reader.row("SELECT coalesce(max(number), 0) FROM roots") or (0,))[0])
 
 
@@ -78,5 +78,5 @@ def roots_between(reader: Reader, first: int, last: int) -> tuple[Root, ...]:
     )
 
 
-def root_numbered(reader: Reader, number: int) -> Root | None:
+def find_root(reader: Reader, number: int) -> Root | None:
     return next(iter(roots_between(reader, number, number)), None)

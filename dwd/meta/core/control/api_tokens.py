@@ -55,7 +55,7 @@ def upgrade(tx: Tx) -> None:
         tx.run("CREATE INDEX api_tokens_by_user ON api_tokens (user)")
 
 
-def are_known(reader: Reader) -> bool:
+def is_supported(reader: Reader) -> bool:
     """Returns whether the control group's version supports API tokens."""
     return has_version(reader, VERSION)
 
@@ -115,7 +115,7 @@ def revoke_api_token(control: Control, command: RevokeApiToken, at: At) -> Recei
 
 def delete_tokens_of(control: Control, user: str) -> None:
     """Deletes the tokens of a user who is being deleted."""
-    if are_known(control.tx):
+    if is_supported(control.tx):
         control.tx.run("DELETE FROM api_tokens WHERE user = ?", (user,))
         control.touched.add(Part.API_TOKENS)
 
@@ -130,7 +130,7 @@ def end_sign_on(control: Control, provider: str) -> None:
 
 def api_token(reader: Reader, token: str) -> ApiTokenAnswer:
     """Looks up a token. The answer holds None if it does not exist, or the group has no token table yet."""
-    if not are_known(reader):
+    if not is_supported(reader):
         return ApiTokenAnswer(token=None)
     row = reader.row(f"SELECT {_COLUMNS} FROM api_tokens WHERE token = ?", (token,))
     return ApiTokenAnswer(token=None if row is None else _decode_token(row))
@@ -138,7 +138,7 @@ def api_token(reader: Reader, token: str) -> ApiTokenAnswer:
 
 def api_tokens(reader: Reader, query: ListApiTokens) -> ApiTokensAnswer:
     """Returns a page of tokens, ordered by ID."""
-    if not are_known(reader):
+    if not is_supported(reader):
         return ApiTokensAnswer(tokens=(), more=False)
     limit = max(1, min(query.limit, PAGE_MAX))
     rows = list(
@@ -156,7 +156,7 @@ def admin_tokens(reader: Reader, limit: int) -> tuple[ApiTokenRow, ...]:
         f"SELECT {_COLUMNS} FROM api_tokens WHERE role = ? AND standing = ? ORDER BY expires_unix_ms DESC LIMIT ?"
     )
     parameters = (TokenRole.ADMIN, Standing.ENABLED, limit)
-    return tuple(map(_decode_token, reader.rows(statement, parameters))) if are_known(reader) else ()
+    return tuple(map(_decode_token, reader.rows(statement, parameters))) if is_supported(reader) else ()
 
 
 def _check(command: CreateApiToken, at: At) -> None:

@@ -71,15 +71,18 @@ def apply(control: Control, command: commands.ControlCommand, at: At, fence: Fen
         return shared.apply(control, command, at)
     if isinstance(command, commands.ChangeIam):
         return change_iam(control, command, at)
-    implied, protected = local_changes.implied_by(control, command), protections.touched_by(control.tx, command)
-    events, changes_before = implied_events.implied_by(control.tx, command, at), control.tx.changes()
+    implied, protected = (
+        local_changes.list_implied_commands(control, command),
+        protections.find_affected(control.tx, command),
+    )
+    events, changes_before = implied_events.derive_events(control.tx, command, at), control.tx.changes()
     receipt = _dispatch(control, command, at)
     if control.tx.changes() != changes_before:
         _ = table.write(control, events, at, fence)
     for applied in (*implied, command):
         local_changes.track(control, applied, at)
     for protection in protected:
-        protections.complete(control, protection, at)
+        protections.finish_change(control, protection, at)
     return receipt
 
 

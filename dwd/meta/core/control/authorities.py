@@ -12,7 +12,7 @@ from typing import assert_never
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.ids import NodeId, Stamp
 from dwd.meta.core.control.commands import AuthorityCommand, DropAuthority, StageAuthority, SwitchAuthority
-from dwd.meta.core.control.keyring_version import require_present
+from dwd.meta.core.control.keyring_version import require_current_key
 from dwd.meta.core.control.rows import AuthorityRow, AuthorityState
 from dwd.meta.core.control.state import Control, Part, check_blob
 from dwd.meta.core.receipt import Receipt
@@ -45,7 +45,7 @@ def rows(reader: Reader) -> tuple[AuthorityRow, ...]:
     )
 
 
-def staged(reader: Reader) -> AuthorityRow | None:
+def find_staged(reader: Reader) -> AuthorityRow | None:
     return next((row for row in rows(reader) if row.state is AuthorityState.NEW), None)
 
 
@@ -69,9 +69,9 @@ def _stage(control: Control, command: StageAuthority, at: At) -> Receipt:
     existing = rows(control.tx)
     if any(row.name == command.name for row in existing):
         return Receipt(index=at.index, stamp=at.stamp, existed=True)
-    if staged(control.tx) is not None:
+    if find_staged(control.tx) is not None:
         raise Conflict("meta.authority_staged", "another new authority is there already")
-    require_present(control, command.sealed_key)
+    require_current_key(control, command.sealed_key)
     if len(existing) >= BESIDE_MAX:
         raise Busy("meta.authorities", f"there may be {BESIDE_MAX} authorities beside the one that signs")
     _put(control, command.name, command.certificate, command.sealed_key, AuthorityState.NEW, at)

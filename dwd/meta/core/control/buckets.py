@@ -14,7 +14,7 @@ from dwd.meta.core.control.commands import (
     SetBucketAtRest,
     SetBucketPolicy,
 )
-from dwd.meta.core.control.keyring_version import require_present
+from dwd.meta.core.control.keyring_version import require_current_key
 from dwd.meta.core.control.rows import AtRest, BucketState, Encryption
 from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.state import Control, Part, check_name
@@ -34,7 +34,7 @@ def create_bucket(control: Control, command: CreateBucket, at: At) -> Receipt:
     _check_at_rest(control, command.at_rest)
     if len(command.sealed_key) > SEALED_KEY_BYTES_MAX:
         raise InvalidArgument("meta.blob_length", "not a sealed key of a bucket")
-    require_present(control, command.sealed_key)
+    require_current_key(control, command.sealed_key)
     row = control.tx.row("SELECT owner, state FROM buckets WHERE name = ?", (command.name,))
     if row is not None:
         if row[0] == command.owner:
@@ -152,8 +152,8 @@ def finish_delete_bucket(control: Control, command: FinishDeleteBucket, at: At) 
     _require_deleting(control, command.name, command.epoch)
     control.tx.run("DELETE FROM buckets WHERE name = ?", (command.name,))
     documents.forget(control, command.name)
-    settings.forget(control, Scope(bucket=command.name))
-    quotas.forget(control, Holder.BUCKET, command.name)
+    settings.delete_overrides(control, Scope(bucket=command.name))
+    quotas.delete_quota(control, Holder.BUCKET, command.name)
     control.touched |= {Part.BUCKETS, Part.QUOTAS}
     return Receipt(index=at.index, stamp=at.stamp, existed=True)
 

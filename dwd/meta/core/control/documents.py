@@ -48,11 +48,11 @@ def upgrade(tx: Tx) -> None:
         tx.run(_TABLE)
 
 
-def judge_by_rules(_: Tx) -> None:
+def upgrade_for_rules(_: Tx) -> None:
     """Does nothing, because the upgrade to RULES_VERSION changes no table."""
 
 
-def are_kept(reader: Reader) -> bool:
+def is_supported(reader: Reader) -> bool:
     """Returns whether the control group's version supports bucket documents."""
     return has_version(reader, VERSION)
 
@@ -117,13 +117,13 @@ def _read_document(control: Control, bucket: str, kind: str) -> bytes:
 
 def forget(control: Control, bucket: str) -> None:
     """Deletes the documents of a deleted bucket."""
-    if are_kept(control.tx):
+    if is_supported(control.tx):
         control.tx.run("DELETE FROM bucket_documents WHERE bucket = ?", (bucket,))
 
 
-def holders(reader: Reader, kind: str) -> tuple[str, ...]:
+def buckets_with_document(reader: Reader, kind: str) -> tuple[str, ...]:
     """Returns the sorted names of the buckets that have a document of this kind."""
-    if not are_kept(reader):
+    if not is_supported(reader):
         return ()
     rows = reader.rows("SELECT bucket FROM bucket_documents WHERE kind = ? ORDER BY bucket", (kind,))
     return tuple(row[0] for row in rows)
@@ -131,7 +131,7 @@ def holders(reader: Reader, kind: str) -> tuple[str, ...]:
 
 def documents(reader: Reader, bucket: str) -> BucketDocumentsAnswer:
     """Returns a bucket's documents, ordered by kind."""
-    if not are_kept(reader):
+    if not is_supported(reader):
         return BucketDocumentsAnswer(documents=())
     rows = reader.rows("SELECT kind, document, changed FROM bucket_documents WHERE bucket = ? ORDER BY kind", (bucket,))
     return BucketDocumentsAnswer(

@@ -96,7 +96,7 @@ class JobRow:
     updated: Stamp
 
     @property
-    def over(self) -> bool:
+    def is_finished(self) -> bool:
         return self.state in OVER
 
     @property

@@ -32,7 +32,7 @@ from dwd.meta.core.control.job_rows import (
 )
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.control.state import Control, Part, check_text
-from dwd.meta.core.fencing import Fence, fenced
+from dwd.meta.core.fencing import Fence, make_fenced_error
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import INTEGER_MAX, At
 
@@ -75,7 +75,7 @@ def apply(control: Control, command: JobCommand, at: At) -> Receipt:
         case FinishJob():
             return finish_job(control, command, at)
         case AskJob():
-            return ask_job(control, command, at)
+            return apply_job_request(control, command, at)
         case _:
             assert_never(command)
 
@@ -195,7 +195,7 @@ def finish_job(control: Control, command: FinishJob, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp)
 
 
-def ask_job(control: Control, command: AskJob, at: At) -> Receipt:
+def apply_job_request(control: Control, command: AskJob, at: At) -> Receipt:
     row = control.tx.row("SELECT state, epoch FROM jobs WHERE job = ?", (command.job,))
     if row is None:
         raise _job_not_found(command.job)
@@ -219,9 +219,9 @@ def check_fence(control: Control, fence: Fence) -> None:
     """Raises Conflict job.fenced unless the job is run under exactly this epoch."""
     row = control.tx.row("SELECT epoch, state, runner FROM jobs WHERE job = ?", (fence.job,))
     if row is None or row[1] in OVER:
-        raise fenced(fence, 0)
+        raise make_fenced_error(fence, 0)
     if row[0] != fence.epoch or row[1] not in WORKING or not row[2]:
-        raise fenced(fence, row[0])
+        raise make_fenced_error(fence, row[0])
 
 
 def _is_node_up(control: Control, node: int) -> bool:

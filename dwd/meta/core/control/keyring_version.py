@@ -14,7 +14,7 @@ def present_version(reader: Reader) -> int:
     return 0 if row is None else int(row[0])
 
 
-def require_present(control: Control, box: bytes) -> None:
+def require_current_key(control: Control, box: bytes) -> None:
     """Raises Busy meta.keyring_stale unless the ciphertext `box` uses the current keyring version."""
     if len(box) >= OVERHEAD_BYTES:
         require_keyring(control, box_version(box))

@@ -22,7 +22,7 @@ from dwd.meta.core.control.commands import (
     RotateKeyring,
     SetNamedKeyState,
 )
-from dwd.meta.core.control.keyring_version import present_version, require_present
+from dwd.meta.core.control.keyring_version import present_version, require_current_key
 from dwd.meta.core.control.queries import BoxesAnswer, ListBoxes
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.rows import BoxKind, NamedKeyRow, SealedBox, SealedRing, Standing
@@ -74,7 +74,7 @@ def create_named_key(control: Control, command: CreateNamedKey, at: At) -> Recei
     if _NAME.fullmatch(command.name) is None:
         raise InvalidArgument("meta.named_key", "a key's name has 1 to 63 letters, digits, dots, dashes, underscores")
     check_blob(command.sealed_key)
-    require_present(control, command.sealed_key)
+    require_current_key(control, command.sealed_key)
     if control.tx.row("SELECT 1 FROM named_keys WHERE name = ?", (command.name,)) is not None:
         raise AlreadyExists("meta.named_key_exists", f"there is a key named {command.name}")
     count = control.tx.row("SELECT count(*) FROM named_keys") or (0,)
@@ -98,7 +98,7 @@ def set_named_key_state(control: Control, command: SetNamedKeyState, at: At) -> 
 def rotate_keyring(control: Control, command: RotateKeyring, at: At) -> Receipt:
     if command.version != present_version(control.tx) + 1:
         raise Conflict("meta.keyring_changed", "the keyring was rotated meanwhile")
-    if authorities.staged(control.tx) is not None:
+    if authorities.find_staged(control.tx) is not None:
         raise Conflict(
             "meta.keyring_waits", "a new authority is being put in place: its key is sealed with the present"
         )
@@ -110,7 +110,7 @@ def rotate_keyring(control: Control, command: RotateKeyring, at: At) -> Receipt:
 def rewrap_boxes(control: Control, command: RewrapBoxes, at: At) -> Receipt:
     for change in command.boxes:
         check_blob(change.new)
-        require_present(control, change.new)
+        require_current_key(control, change.new)
     count = 0
     for change in command.boxes:
         table, name, box = _TABLES[change.kind]
@@ -155,7 +155,7 @@ def named_keys(reader: Reader) -> tuple[NamedKeyRow, ...]:
     )
 
 
-def boxes(reader: Reader, query: ListBoxes) -> BoxesAnswer:
+def list_secrets(reader: Reader, query: ListBoxes) -> BoxesAnswer:
     limit = max(1, min(query.limit, BOXES_PAGE_MAX))
     page: list[SealedBox] = []
     for box in _scan_secrets(reader, query.kind, query.after):
@@ -166,9 +166,9 @@ def boxes(reader: Reader, query: ListBoxes) -> BoxesAnswer:
 
 
 def _scan_secrets(reader: Reader, kind: BoxKind, after: str) -> Iterator[SealedBox]:
-    if kind is BoxKind.REMOTE and not remotes.are_known(reader):
+    if kind is BoxKind.REMOTE and not remotes.is_supported(reader):
         return iter(())
-    if kind is BoxKind.RECORD and not records.are_kept(reader):
+    if kind is BoxKind.RECORD and not records.is_supported(reader):
         return iter(())
     table, name, box = _TABLES[kind]
     where = "" if kind is BoxKind.AUTHORITY and not after else f" WHERE {name} > ? ORDER BY {name}"

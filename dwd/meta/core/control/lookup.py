@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dwd.base.errors import NotFound
 from dwd.base.ids import NodeId, hex_id
-from dwd.base.short_ids import chosen_id
+from dwd.base.short_ids import resolve_id_prefix
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceRow, NodeRow
 
@@ -19,7 +19,7 @@ def node_named(topology: Topology, wanted: str) -> NodeRow:
     if any(wanted in {row.name, hex_id(row.node)} for row in topology.removed):
         raise NotFound("node.not_found", f"node {wanted[:63]} was removed", hint=f"run `{NODES}` to list the nodes")
     by_id = {hex_id(row.node): row for row in topology.nodes}
-    return by_id[chosen_id(wanted, {text: row.name for text, row in by_id.items()}, what="node", see=NODES)]
+    return by_id[resolve_id_prefix(wanted, {text: row.name for text, row in by_id.items()}, what="node", see=NODES)]
 
 
 def zone_named(topology: Topology, wanted: str) -> tuple[NodeRow, ...]:
@@ -35,7 +35,7 @@ def device_named(topology: Topology, wanted: str) -> DeviceRow:
     """Returns the device. Raises NotFound, or InvalidArgument if the id prefix is ambiguous."""
     by_id = {hex_id(row.device): row for row in topology.devices}
     labels = {text: f"of {node_name(topology, row.node)}" for text, row in by_id.items()}
-    return by_id[chosen_id(wanted, labels, what="device", see=DEVICES)]
+    return by_id[resolve_id_prefix(wanted, labels, what="device", see=DEVICES)]
 
 
 def node_name(topology: Topology, node: NodeId) -> str:

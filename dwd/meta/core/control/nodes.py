@@ -126,7 +126,7 @@ def remove_node(control: Control, command: RemoveNode, at: At) -> Receipt:
     if row is not None:
         _remember_removed(control, command.node, row[0], at)
     control.tx.run("DELETE FROM nodes WHERE node = ?", (command.node,))
-    settings.forget(control, Scope(node=command.node))
+    settings.delete_overrides(control, Scope(node=command.node))
     existed = row is not None
     control.tx.run("DELETE FROM devices WHERE node = ?", (command.node,))
     control.touched.add(Part.TOPOLOGY)

@@ -90,7 +90,7 @@ def apply(control: Control, command: OperatorCommand, at: At) -> Receipt:
     return receipt
 
 
-def are_known(reader: Reader) -> bool:
+def is_supported(reader: Reader) -> bool:
     """Returns whether the control group's version supports operators."""
     return has_version(reader, VERSION)
 
@@ -166,7 +166,7 @@ def revoke_operator(control: Control, command: RevokeOperator, at: At) -> Receip
 
 def operators(reader: Reader) -> OperatorsAnswer:
     """Returns all operators, sorted by name. Before VERSION, the answer is empty and `known` is False."""
-    if not are_known(reader):
+    if not is_supported(reader):
         return OperatorsAnswer(operators=(), known=False)
     rows = reader.rows(f"SELECT {_COLUMNS} FROM operators ORDER BY name")
     return OperatorsAnswer(operators=tuple(_decode_operator(*row) for row in rows), known=True)

@@ -29,7 +29,7 @@ def upgrade(tx: Tx) -> None:
         )
 
 
-def are_kept(reader: Reader) -> bool:
+def is_supported(reader: Reader) -> bool:
     return has_version(reader, VERSION)
 
 
@@ -47,7 +47,7 @@ def set_quota(control: Control, command: SetQuota, at: At) -> Receipt:
     if command.all_regions:
         return _set_federation_quota(control, command, at)
     if new_quota == NO_QUOTA:
-        forget(control, command.holder, command.name)
+        delete_quota(control, command.holder, command.name)
     else:
         values = (command.holder, command.name, new_quota.bytes, new_quota.objects)
         control.tx.run("INSERT OR REPLACE INTO quotas VALUES (?, ?, ?, ?)", values)
@@ -57,21 +57,21 @@ def set_quota(control: Control, command: SetQuota, at: At) -> Receipt:
 
 def quota(reader: Reader, holder: Holder, name: str) -> Quota:
     """Returns the holder's quota in this region, or NO_QUOTA."""
-    if not are_kept(reader):
+    if not is_supported(reader):
         return NO_QUOTA
     row = reader.row("SELECT bytes, objects FROM quotas WHERE holder = ? AND name = ?", (holder, name))
     return NO_QUOTA if row is None else Quota(bytes=row[0], objects=row[1])
 
 
-def forget(control: Control, holder: Holder, name: str) -> None:
+def delete_quota(control: Control, holder: Holder, name: str) -> None:
     """Deletes the holder's quota in this region."""
-    if are_kept(control.tx):
+    if is_supported(control.tx):
         control.tx.run("DELETE FROM quotas WHERE holder = ? AND name = ?", (holder, name))
 
 
 def federal_quota(reader: Reader, holder: Holder, name: str) -> Quota:
     """Returns the quota over all regions, or NO_QUOTA. The later of two concurrent changes wins."""
-    values = _find_account(reader, holder, name).notes.values(accounts.QUOTA) if accounts.are_shared(reader) else ()
+    values = _find_account(reader, holder, name).notes.values(accounts.QUOTA) if accounts.is_replicated(reader) else ()
     if not values:
         return NO_QUOTA
     size, objects = (min(int(number), INTEGER_MAX) for number in values[-1].split())
@@ -79,7 +79,7 @@ def federal_quota(reader: Reader, holder: Holder, name: str) -> Quota:
 
 
 def _set_federation_quota(control: Control, command: SetQuota, at: At) -> Receipt:
-    if not accounts.are_shared(control.tx):
+    if not accounts.is_replicated(control.tx):
         raise InvalidArgument(
             "geo.no_federation", "this cluster shares no accounts with other regions", hint="leave out --all-regions"
         )

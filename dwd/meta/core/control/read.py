@@ -72,7 +72,7 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
         case queries.ListNamedKeys():
             return queries.NamedKeysAnswer(keys=keys.named_keys(reader))
         case queries.ListBoxes():
-            return keys.boxes(reader, query)
+            return keys.list_secrets(reader, query)
         case queries.GetUser():
             return queries.UserAnswer(user=user(reader, query.name))
         case queries.ListUsers():
@@ -208,7 +208,7 @@ _VERSIONING = {None: Versioning.OFF, documents.ENABLED: Versioning.ENABLED, docu
 
 def _buckets(reader: Reader) -> LiteralString:
     """Returns the SELECT statement for buckets that fits the control group's active version."""
-    return _BUCKETS_WITH_DOCUMENTS if documents.are_kept(reader) else _PLAIN_BUCKETS
+    return _BUCKETS_WITH_DOCUMENTS if documents.is_supported(reader) else _PLAIN_BUCKETS
 
 
 def _bucket(row: Row) -> BucketRow:

@@ -14,7 +14,7 @@ from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.ids import JobId, Stamp, job_name
 from dwd.meta.core.control.commands import RemoteCommand, RemoveRemote, SetRemote
 from dwd.meta.core.control.job_rows import OVER, decode_arguments
-from dwd.meta.core.control.keyring_version import require_present
+from dwd.meta.core.control.keyring_version import require_current_key
 from dwd.meta.core.control.queries import RemotesAnswer
 from dwd.meta.core.control.rows import KeySource, RemoteRow
 from dwd.meta.core.control.state import Control, Part, check_text
@@ -52,7 +52,7 @@ def upgrade(tx: Tx) -> None:
         tx.run(_TABLE)
 
 
-def are_known(reader: Reader) -> bool:
+def is_supported(reader: Reader) -> bool:
     """Returns whether the control group's active version supports remotes."""
     return has_version(reader, VERSION)
 
@@ -78,7 +78,7 @@ def set_remote(control: Control, command: SetRemote, at: At) -> Receipt:
         raise InvalidArgument("meta.blob_length", "the certificates or keys of a remote are too long")
     if (command.source is KeySource.STORED) != bool(command.sealed_keys):
         raise InvalidArgument("meta.remote_keys", "a remote's keys are stored, or come from the nodes")
-    require_present(control, command.sealed_keys)
+    require_current_key(control, command.sealed_keys)
     existed = control.tx.row("SELECT 1 FROM remotes WHERE name = ?", (command.name,)) is not None
     count = control.tx.row("SELECT count(*) FROM remotes") or (0,)
     if not existed and count[0] >= REMOTES_MAX:
@@ -118,7 +118,7 @@ def remove_remote(control: Control, command: RemoveRemote, at: At) -> Receipt:
 
 def remotes(reader: Reader) -> RemotesAnswer:
     """Returns all remotes in name order."""
-    if not are_known(reader):
+    if not is_supported(reader):
         return RemotesAnswer(remotes=())
     rows = reader.rows(
         "SELECT name, endpoint, region, virtual_host, authority, source, profile, access_key, sealed_keys, changed,"

@@ -35,7 +35,7 @@ class Resharding:
         starts = (self.start, self.cut) if len(self.parents) == 1 else (self.start,)
         return tuple(ShardRange(start=start, group=GroupId(self.id + offset)) for offset, start in enumerate(starts))
 
-    def bears(self, group: GroupId) -> bool:
+    def has_child(self, group: GroupId) -> bool:
         """Returns whether the group is one of the children."""
         return any(child.group == group for child in self.children)
 
@@ -69,7 +69,7 @@ class ShardMap:
 
     def resharding_of(self, group: GroupId) -> Resharding | None:
         """Returns the resharding that the group is a parent or a child of."""
-        return next((change for change in self.reshardings if group in change.parents or change.bears(group)), None)
+        return next((change for change in self.reshardings if group in change.parents or change.has_child(group)), None)
 
     def has_replaced(self, group: GroupId) -> bool:
         """Returns whether the group is a former shard that a split or merge has replaced."""
@@ -79,4 +79,4 @@ class ShardMap:
             or any(shard.group == group for shard in self.ranges)
         ):
             return False
-        return not any(resharding.bears(group) for resharding in self.reshardings)
+        return not any(resharding.has_child(group) for resharding in self.reshardings)

@@ -18,7 +18,7 @@ from dwd.meta.core.control.commands import (
 )
 from dwd.meta.core.control.iam import table as iam
 from dwd.meta.core.control.iam.entities import Entity
-from dwd.meta.core.control.keyring_version import require_present
+from dwd.meta.core.control.keyring_version import require_current_key
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.control.state import Control, Part, check_blob, check_name
 from dwd.meta.core.receipt import Receipt
@@ -68,7 +68,7 @@ def delete_user(control: Control, command: DeleteUser, at: At) -> Receipt:
     control.tx.run("DELETE FROM access_keys WHERE user = ?", (command.name,))
     api_tokens.delete_tokens_of(control, command.name)
     control.tx.run("DELETE FROM users WHERE name = ?", (command.name,))
-    quotas.forget(control, Holder.USER, command.name)
+    quotas.delete_quota(control, Holder.USER, command.name)
     control.touched.add(Part.QUOTAS)
     control.touched.add(Part.USERS)
     return Receipt(index=at.index, stamp=at.stamp, existed=True)
@@ -77,7 +77,7 @@ def delete_user(control: Control, command: DeleteUser, at: At) -> Receipt:
 def create_access_key(control: Control, command: CreateAccessKey, at: At) -> Receipt:
     check_name(command.access_key, "an access key")
     check_blob(command.sealed_secret)
-    require_present(control, command.sealed_secret)
+    require_current_key(control, command.sealed_secret)
     _require_user(control, command.user)
     if control.tx.row("SELECT 1 FROM access_keys WHERE access_key = ?", (command.access_key,)) is not None:
         raise AlreadyExists("meta.access_key_exists", "the access key is taken")

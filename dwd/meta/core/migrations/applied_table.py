@@ -52,11 +52,11 @@ def has_rows(reader: Reader, table: str) -> bool:
     return reader.row(f"SELECT 1 FROM {identifier(table)}") is not None
 
 
-def keep(tx: Tx, row: LedgerRow) -> None:
+def store_row(tx: Tx, row: LedgerRow) -> None:
     tx.run("INSERT OR REPLACE INTO migrations VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", astuple(row))
 
 
-def absorb(tx: Tx) -> None:
+def merge_attached_rows(tx: Tx) -> None:
     """Merges in the rows of the shard attached as `other`. A backfill that either has not finished restarts."""
     if has_version(tx, VERSION):
         tx.run(_COMBINE, (MigrationStage.DONE, MigrationStage.WALKING))

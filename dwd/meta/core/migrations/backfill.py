@@ -62,7 +62,7 @@ def migrate_rows(tx: Tx, migrations: Sequence[Migration], command: MigrateRows, 
     )
     try:
         with tx.tentatively():
-            applied_table.keep(tx, row)  # first, as triggers look there for the direction
+            applied_table.store_row(tx, row)  # first, as triggers look there for the direction
             if is_backfilling:
                 _change(tx, walk, batch)
             else:
@@ -74,14 +74,16 @@ def migrate_rows(tx: Tx, migrations: Sequence[Migration], command: MigrateRows, 
     return Receipt(index=at.index, stamp=at.stamp, count=count, more=row.stage is not MigrationStage.DONE)
 
 
-def due(migrations: Sequence[Migration], rows: Sequence[LedgerRow], *, backward: bool) -> list[Migration]:
+def list_pending_backfills(
+    migrations: Sequence[Migration], rows: Sequence[LedgerRow], *, backward: bool
+) -> list[Migration]:
     """Returns the migrations that a group with these rows must still backfill, in execution order."""
     unfinished = {row.number for row in rows if not row.is_done(backward=backward)}
-    pending = [step for step in migrations if step.number in unfinished and step.walk_of(backward=backward)]
+    pending = [step for step in migrations if step.number in unfinished and step.get_backfill(backward=backward)]
     return pending[::-1] if backward else pending
 
 
-def unfinished(migration: Migration) -> Conflict:
+def make_unfinished_error(migration: Migration) -> Conflict:
     return Conflict(commands.UNFINISHED, f"{migration.description} comes first", hint="see `dwctl upgrade migrations`")
 
 
@@ -93,11 +95,11 @@ def _validate_command(
     rows = applied_table.rows(tx)
     row = next((applied for applied in rows if applied.number == command.number), None)
     migration = next((known for known in migrations if known.number == command.number), None)
-    if row is None or migration is None or (walk := migration.walk_of(backward=command.backward)) is None:
+    if row is None or migration is None or (walk := migration.get_backfill(backward=command.backward)) is None:
         raise NotFound("migration.unknown", f"the active version has no such walk of a migration {command.number}")
-    waiting = due(migrations, rows, backward=command.backward)
+    waiting = list_pending_backfills(migrations, rows, backward=command.backward)
     if migration in waiting[1:]:
-        raise unfinished(waiting[0])
+        raise make_unfinished_error(waiting[0])
     if applied_table.scope_of(tx) is Scope.SHARD:
         bounds.require_trimmed(tx)  # a backfill could make rows for the sibling's keys behind the trim
     return migration, walk, row

@@ -86,7 +86,7 @@ class Migration:
         """The tables whose sizes decide how long it takes."""
         return (*self.rewrites, *((self.walk.table,) if self.walk else ()))
 
-    def walk_of(self, *, backward: bool) -> Walk | None:
+    def get_backfill(self, *, backward: bool) -> Walk | None:
         return self.walk_back if backward else self.walk
 
 

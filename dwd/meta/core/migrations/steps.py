@@ -12,7 +12,7 @@ from dwd.base.errors import Conflict, DwError
 from dwd.base.ids import stamp_ms
 from dwd.base.migrations import checksum_changed
 from dwd.meta.core.migrations import applied_table, backfill, commands
-from dwd.meta.core.migrations.backfill import due
+from dwd.meta.core.migrations.backfill import list_pending_backfills
 from dwd.meta.core.migrations.commands import (
     FAILED,
     Ledger,
@@ -30,13 +30,13 @@ from dwd.meta.core.versions import Versions
 BY_CHARACTERS_MAX = 256
 
 
-def ascend(tx: Tx, migrations: Sequence[Migration], version: int, *, by: str, at: At) -> None:
+def upgrade_schema(tx: Tx, migrations: Sequence[Migration], version: int, *, by: str, at: At) -> None:
     """Upgrades the group to `version`. `migrations` are all that the binary knows.
 
     Raises Conflict UNFINISHED, FAILED or UNVERIFIED.
     """
-    if waiting := backfill.due(migrations, applied_table.rows(tx), backward=False):
-        raise backfill.unfinished(waiting[0])
+    if waiting := backfill.list_pending_backfills(migrations, applied_table.rows(tx), backward=False):
+        raise backfill.make_unfinished_error(waiting[0])
     follows_backfill = False  # which may yet fill a table that is empty now
     with tx.tentatively():
         for migration in _select_migrations(tx, migrations, version):
@@ -53,17 +53,17 @@ def ascend(tx: Tx, migrations: Sequence[Migration], version: int, *, by: str, at
                 started_unix_ms=stamp_ms(at.stamp),
                 stage=MigrationStage.WALKING if walks else MigrationStage.DONE,
             )
-            applied_table.keep(tx, row)
+            applied_table.store_row(tx, row)
         tx.run("UPDATE position SET version = ?", (version,))
 
 
-def descend(tx: Tx, migrations: Sequence[Migration], version: int) -> None:
+def downgrade_schema(tx: Tx, migrations: Sequence[Migration], version: int) -> None:
     """Takes the group from `version` to the one before. Raises Conflict IRREVERSIBLE, UNFINISHED, FAILED."""
     applied = _select_migrations(tx, migrations, version)
     if irreversible := next((step for step in applied if step.irreversible), None):
         raise Conflict(commands.IRREVERSIBLE, f"{irreversible.description} cannot be taken back")
-    if waiting := backfill.due(applied, applied_table.rows(tx), backward=True):
-        raise backfill.unfinished(waiting[0])
+    if waiting := backfill.list_pending_backfills(applied, applied_table.rows(tx), backward=True):
+        raise backfill.make_unfinished_error(waiting[0])
     with tx.tentatively():
         for migration in reversed(applied):
             _run_backward(tx, migration)
@@ -124,7 +124,7 @@ class Stepper:
         """Returns the next command, or None at the target. Raises VersionRefused if a checksum has changed."""
         require_unchanged(self._known.migrations, ledger.rows, "the migration history of a group")
         backward = ledger.version > self._target
-        if waiting := due(self._known.migrations_of(ledger.version), ledger.rows, backward=backward):
+        if waiting := list_pending_backfills(self._known.migrations_of(ledger.version), ledger.rows, backward=backward):
             return MigrateRows(number=waiting[0].number, limit=self._limit, backward=backward)
         if backward:
             return LowerVersion(version=ledger.version - 1)
@@ -134,12 +134,12 @@ class Stepper:
             )
         return None
 
-    def passed(self, batch_rows: int | None = None) -> None:
+    def record_success(self, batch_rows: int | None = None) -> None:
         """Records a success. The batch size doubles up to its maximum, which `batch_rows` replaces if given."""
         self._batch_rows = batch_rows or self._batch_rows
         self._limit = min(self._batch_rows, 2 * self._limit)
 
-    def narrows(self, command: SetVersion | MigrationCommand, error: DwError) -> bool:
+    def shrink_failed_batch(self, command: SetVersion | MigrationCommand, error: DwError) -> bool:
         """Halves a failed batch and returns whether to retry, so that the final error names the exact row."""
         if error.code != FAILED or not isinstance(command, MigrateRows) or command.limit == 1:
             return False

@@ -142,7 +142,7 @@ def _answer_workers(reader: Reader, query: Query[object]) -> object:  # noqa: C9
         case queries.GetUsage():
             return read_blocks.usage(reader, query)
         case queries.GetHoldings():
-            return holdings.holdings(reader, query)
+            return holdings.read_block_counts(reader, query)
         case queries.GetCounts():
             return read_blocks.counts(reader)
         case queries.GcPage():

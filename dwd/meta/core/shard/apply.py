@@ -71,7 +71,7 @@ _BlockCommand = (
 
 def apply(shard: Shard, command: commands.ShardCommand, at: At) -> Receipt:  # noqa: C901, PLR0911, PLR0912 - a table
     """Applies a command to the shard. Any DwError is raised before the first write."""
-    if shard.named_by_pacts() or getattr(command, "era", None):
+    if shard.strong_buckets() or getattr(command, "era", None):
         command = strong.admit(shard, command)
     if isinstance(command, VersionCommand):
         return version_changes.apply(shard, command, at)

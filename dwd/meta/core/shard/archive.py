@@ -14,7 +14,7 @@ from dwd.meta.core.shard import classes, deferred_moves, moves, versions
 from dwd.meta.core.shard.commands import DueRestores, GetSchemeUse, Restored, RestoresAnswer, RestoreVersion, SchemeUse
 from dwd.meta.core.shard.read_objects import page_limit
 from dwd.meta.core.shard.resharding import bounds
-from dwd.meta.core.shard.state import Shard, check_facts
+from dwd.meta.core.shard.state import Shard, check_metadata
 from dwd.meta.core.tx import At, Reader
 
 _ROW = "bucket = ? AND key = ? AND version = ?"
@@ -26,13 +26,13 @@ def restore_version(shard: Shard, command: RestoreVersion, at: At) -> Receipt:
     if target.key != command.key or command.until_unix_ms < 0 or not command.storage_class:
         raise InvalidArgument("meta.restore", "a version is restored by its key, for a class, until a time")
     classes.check(shard.tx, command.storage_class)
-    check_facts(size=0, etag="", headers=target.headers, checksum="")
+    check_metadata(size=0, etag="", headers=target.headers, checksum="")
     row = (command.bucket, key, target.version)
     version = versions.find(shard.tx, command.bucket, key, target.version)
     if version is None or version.marker or not target.seen:
         shard.tx.run(f"DELETE FROM restores WHERE {_ROW}", row)
         return Receipt(index=at.index, stamp=at.stamp)
-    shard.admit_copy(command.bucket, key, command.bucket_epoch)
+    shard.check_key_writable(command.bucket, key, command.bucket_epoch)
     is_restoring = bool(command.until_unix_ms)
     (until,) = shard.tx.row(f"SELECT until FROM restores WHERE {_ROW}", row) or (0,)
     if not moves.move(shard, command.bucket, target, command.storage_class, at, shared=is_restoring, again=until < 0):
@@ -53,8 +53,8 @@ def _list_due_restores(reader: Reader, query: DueRestores) -> RestoresAnswer:
         return RestoresAnswer(restored=(), next_unix_ms=0)
     rows = reader.rows(
         "SELECT bucket, key, version, until FROM restores INDEXED BY restores_until WHERE until > ? AND until <= ?"
-        f" AND {bounds.own_rows(reader)} ORDER BY until, bucket, key, version LIMIT ?",
-        (deferred_moves.due_above(reader), query.before_unix_ms, page_limit(query.limit)),
+        f" AND {bounds.own_rows_sql(reader)} ORDER BY until, bucket, key, version LIMIT ?",
+        (deferred_moves.read_due_threshold(reader), query.before_unix_ms, page_limit(query.limit)),
     )
     restored = tuple(Restored(bucket=b, key=k.decode(), version=v, until_unix_ms=until) for b, k, v, until in rows)
     following = reader.row("SELECT min(until) FROM restores WHERE until > ?", (query.before_unix_ms,))

@@ -18,7 +18,7 @@ import struct
 from collections.abc import Sequence
 from dataclasses import replace
 
-from dwd.base.blocks import Handoff, StoredBlock, lies_in_depot, placement_of
+from dwd.base.blocks import Handoff, StoredBlock, is_remote_tier_profile, placement_of
 from dwd.base.errors import Conflict, InvalidArgument, InvariantViolation, NotFound
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, DeviceId, LayoutEpoch, Stamp, stamp_ms
 from dwd.base.limits import BLOCKS_PER_ROW_MAX, ORPHAN_GRACE_SECONDS
@@ -47,11 +47,11 @@ _INSERT = "INSERT INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 
 
 def stored_block(row: Row) -> StoredBlock:
     """Decodes a row of OWNED_COLUMNS."""
-    stored = given_up(row)
+    stored = decode_unowned_block(row)
     return stored if row[WANTED] is None else replace(stored, wanted=row[WANTED])
 
 
-def given_up(row: Row) -> StoredBlock:
+def decode_unowned_block(row: Row) -> StoredBlock:
     """Decodes a row of COLUMNS, which has no owner or wanted profile."""
     block, profile, length, crc32c, epoch, handoffs, missing, plain, packing = row[:9]
     return StoredBlock(
@@ -170,38 +170,38 @@ def change_refs(shard: Shard, row: Row, change: int) -> None:
     require_one(shard.tx.changed(), "counting a reference")
 
 
-def collect(shard: Shard, row: Row, at: At) -> None:
+def queue_for_gc(shard: Shard, row: Row, at: At) -> None:
     """Moves a row from `blocks` to `gc`."""
-    forget(shard, row)
+    delete_block_row(shard, row)
     shard.tx.run("INSERT INTO gc VALUES (?, ?, ?, ?, ?, ?, ?, ?)", (row[0], at.stamp, *row[1:7]))
-    shard.count("gc", 1)
-    if not lies_in_depot(row[1]):
-        shard.use_layout(LayoutEpoch(row[4]), 1)
+    shard.add_to_counter("gc", 1)
+    if not is_remote_tier_profile(row[1]):
+        shard.add_layout_refs(LayoutEpoch(row[4]), 1)
 
 
-def forget(shard: Shard, row: Row) -> None:
+def delete_block_row(shard: Shard, row: Row) -> None:
     """Deletes a block's row and subtracts it from all counters. Its fragments stay on the devices."""
     shard.tx.run("DELETE FROM blocks WHERE place = ? AND block = ?", (placement_of(BlockId(row[0])), row[0]))
     if row[NAME] is not None:
         shard.tx.run("DELETE FROM renamed WHERE name = ?", (row[NAME],))
-    shard.use(row[BUCKET], packed=-(row[7] or row[2]), stored=-row[2])
-    shard.count("blocks", -1)
-    shard.use_layout(LayoutEpoch(row[4]), -1)
-    if shard.keeps_classes():
-        classes.forget(shard.tx, BlockId(row[0]))
+    shard.add_usage(row[BUCKET], packed=-(row[7] or row[2]), stored=-row[2])
+    shard.add_to_counter("blocks", -1)
+    shard.add_layout_refs(LayoutEpoch(row[4]), -1)
+    if shard.supports_classes():
+        classes.delete_class(shard.tx, BlockId(row[0]))
     stored = stored_block(row)
     shard.hold(stored, str(row[BUCKET]), -1)
-    if stored.not_as_wanted:
-        shard.count("degraded", -1)
+    if stored.lacks_target_redundancy:
+        shard.add_to_counter("degraded", -1)
 
 
 def _add_to_counters(shard: Shard, stored: StoredBlock, bucket: str) -> None:
-    shard.use_layout(stored.layout_epoch, 1)
-    shard.use(bucket, packed=stored.plain_length, stored=stored.length)
-    shard.count("blocks", 1)
+    shard.add_layout_refs(stored.layout_epoch, 1)
+    shard.add_usage(bucket, packed=stored.plain_length, stored=stored.length)
+    shard.add_to_counter("blocks", 1)
     shard.hold(stored, bucket, 1)
-    if stored.not_as_wanted:
-        shard.count("degraded", 1)
+    if stored.lacks_target_redundancy:
+        shard.add_to_counter("degraded", 1)
 
 
 def _encode_row(stored: StoredBlock, refs: int, bucket: str, key: bytes, name: bytes | None) -> tuple[Value, ...]:
@@ -230,7 +230,7 @@ def _find_own(shard: Shard, block: BlockId) -> Row | None:
     After a split, a shard still has its sibling's rows. Replacing one would delete the sibling's data.
     """
     row = find_block(shard.tx, block)
-    return row if row and shard.bounds().holds(row[BUCKET], row[KEY]) else None
+    return row if row and shard.bounds().contains(row[BUCKET], row[KEY]) else None
 
 
 def replace_block(shard: Shard, command: ReplaceBlock, at: At) -> Receipt:
@@ -247,9 +247,9 @@ def replace_block(shard: Shard, command: ReplaceBlock, at: At) -> Receipt:
         raise Conflict("meta.block_changed", f"block {old.block.hex()} changed meanwhile")
     check_new(shard, (new,), at)
     name = bytes(old.block) if row[NAME] is None else row[NAME]
-    if shard.keeps_classes():
-        classes.pass_on(shard.tx, old.block, new.block)
-    collect(shard, row, at)
+    if shard.supports_classes():
+        classes.transfer_class(shard.tx, old.block, new.block)
+    queue_for_gc(shard, row, at)
     shard.tx.run(_INSERT, _encode_row(new, row[REFS], row[BUCKET], row[KEY], name))
     _add_to_counters(shard, new, str(row[BUCKET]))
     shard.tx.run("INSERT OR REPLACE INTO renamed VALUES (?, ?)", (name, new.block))
@@ -284,11 +284,11 @@ def update_block(shard: Shard, command: UpdateBlock, at: At) -> Receipt:
                 new.block,
             ),
         )
-        shard.use_layout(old.layout_epoch, -1)
-        shard.use_layout(new.layout_epoch, 1)
+        shard.add_layout_refs(old.layout_epoch, -1)
+        shard.add_layout_refs(new.layout_epoch, 1)
         shard.hold(old, str(row[BUCKET]), -1)
         shard.hold(new, str(row[BUCKET]), 1)
-        shard.count("degraded", int(new.not_as_wanted) - int(old.not_as_wanted))
+        shard.add_to_counter("degraded", int(new.lacks_target_redundancy) - int(old.lacks_target_redundancy))
     return Receipt(index=at.index, stamp=at.stamp)
 
 
@@ -323,8 +323,8 @@ def advance_blocks(shard: Shard, command: AdvanceBlocks, at: At) -> Receipt:
             "UPDATE blocks SET layout_epoch = ? WHERE place = ? AND block = ?",
             (command.layout_epoch, placement_of(old.block), old.block),
         )
-        shard.use_layout(old.layout_epoch, -1)
-        shard.use_layout(command.layout_epoch, 1)
+        shard.add_layout_refs(old.layout_epoch, -1)
+        shard.add_layout_refs(command.layout_epoch, 1)
         advanced += 1
     return Receipt(index=at.index, stamp=at.stamp, count=advanced)
 
@@ -347,8 +347,8 @@ def ack_gc(shard: Shard, command: AckGc, at: At) -> Receipt:
         if row is None:
             continue
         shard.tx.run("DELETE FROM gc WHERE block = ?", (block,))
-        if not lies_in_depot(row[1]):
-            shard.use_layout(LayoutEpoch(row[0]), -1)
+        if not is_remote_tier_profile(row[1]):
+            shard.add_layout_refs(LayoutEpoch(row[0]), -1)
         removed += 1
-    shard.count("gc", -removed)
+    shard.add_to_counter("gc", -removed)
     return Receipt(index=at.index, stamp=at.stamp, count=removed)

@@ -13,15 +13,15 @@ from dwd.meta.core.tx import At
 
 
 def seal_bucket(shard: Shard, command: SealBucket, at: At) -> Receipt:
-    epoch, _ = shard.gate(command.bucket)
+    epoch, _ = shard.read_bucket_state(command.bucket)
     if command.bucket_epoch < epoch:
         raise Conflict("meta.bucket_stale", f"bucket {command.bucket} changed meanwhile", epoch=epoch)
     shard.flush()
-    shard.set_gate(command.bucket, command.bucket_epoch, sealed=True)
-    cursors.forget(shard, command.bucket)
+    shard.set_bucket_epoch(command.bucket, command.bucket_epoch, sealed=True)
+    cursors.delete_cursors(shard, command.bucket)
     row = shard.tx.row("SELECT objects, uploads FROM buckets WHERE bucket = ?", (command.bucket,))
     objects, uploads = (0, 0) if row is None else row
-    if bucket_configs.era_of(shard, command.bucket):
+    if bucket_configs.config_epoch_of(shard, command.bucket):
         objects = max(objects, 1)  # Paxos may have chosen a write that this region has not learned
     shared = bool(shard.region_for(command.bucket))
     unsent = shared and feed.has_unsent_deletions(shard.tx, command.bucket)
@@ -30,8 +30,8 @@ def seal_bucket(shard: Shard, command: SealBucket, at: At) -> Receipt:
 
 
 def unseal_bucket(shard: Shard, command: UnsealBucket, at: At) -> Receipt:
-    epoch, _ = shard.gate(command.bucket)
+    epoch, _ = shard.read_bucket_state(command.bucket)
     if command.bucket_epoch < epoch:
         raise Conflict("meta.bucket_stale", f"bucket {command.bucket} changed meanwhile", epoch=epoch)
-    shard.set_gate(command.bucket, command.bucket_epoch, sealed=False)
+    shard.set_bucket_epoch(command.bucket, command.bucket_epoch, sealed=False)
     return Receipt(index=at.index, stamp=at.stamp)

@@ -46,7 +46,7 @@ def has_remote_tiers(reader: Reader) -> bool:
     return has_version(reader, DEPOTS_VERSION)
 
 
-def are_kept(reader: Reader) -> bool:
+def is_supported(reader: Reader) -> bool:
     return has_version(reader, VERSION)
 
 
@@ -54,7 +54,7 @@ def check(reader: Reader, storage_class: str) -> None:
     """Checks that this shard can store blocks of the class. Raises Conflict or InvalidArgument."""
     if len(storage_class) > CLASS_CHARACTERS_MAX:
         raise InvalidArgument("meta.storage_class", "a storage class has a short name")
-    if storage_class and not are_kept(reader):
+    if storage_class and not is_supported(reader):
         raise Conflict("meta.version_needed", f"storage classes need version {VERSION} of their shard")
 
 
@@ -65,7 +65,7 @@ def note(tx: Tx, blocks: Iterable[BlockId], storage_class: str, *, due: bool = F
         tx.run_many("INSERT OR REPLACE INTO block_classes VALUES (?, ?, ?)", rows)
 
 
-def pass_on(tx: Tx, old: BlockId, new: BlockId) -> None:
+def transfer_class(tx: Tx, old: BlockId, new: BlockId) -> None:
     """Moves the class from `old` to `new`. A pending transition remains, as the re-encoding may predate the class."""
     tx.run("UPDATE block_classes SET block = ? WHERE block = ?", (new, old))
 
@@ -76,7 +76,7 @@ def class_of(reader: Reader, block: BlockId) -> str:
     return "" if row is None else str(row[0])
 
 
-def forget(tx: Tx, block: BlockId) -> None:
+def delete_class(tx: Tx, block: BlockId) -> None:
     tx.run("DELETE FROM block_classes WHERE block = ?", (block,))
 
 

@@ -34,9 +34,9 @@ def upgrade(tx: Tx) -> None:
         tx.run("CREATE INDEX completed_uploads_stamp ON completed_uploads (stamp)")
 
 
-def remember(shard: Shard, row: CompletedRow) -> None:
+def record_completion(shard: Shard, row: CompletedRow) -> None:
     """Records the result of a completed upload."""
-    if versions.are_kept(shard.tx):
+    if versions.supports_versioning(shard.tx):
         shard.tx.run(
             "INSERT INTO completed_uploads VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
             (row.upload, row.bucket, row.key.encode(), row.etag, row.checksum, row.size, row.version, row.stamp),
@@ -45,7 +45,7 @@ def remember(shard: Shard, row: CompletedRow) -> None:
 
 def find(reader: Reader, query: FindCompleted) -> CompletedAnswer:
     """Looks up a completed upload. The result holds None if it was never completed, or has expired."""
-    if not versions.are_kept(reader):
+    if not versions.supports_versioning(reader):
         return CompletedAnswer(completed=None)
     row = reader.row(
         "SELECT etag, checksum, size, version, stamp FROM completed_uploads"
@@ -68,7 +68,7 @@ def find(reader: Reader, query: FindCompleted) -> CompletedAnswer:
     )
 
 
-def answer_again(shard: Shard, query: FindCompleted, etag: str, at: At) -> Receipt | None:
+def find_retry_receipt(shard: Shard, query: FindCompleted, etag: str, at: At) -> Receipt | None:
     """Returns the receipt for a retried completion, or None unless the upload was completed with this ETag."""
     completed = find(shard.tx, query).completed
     if completed is None or completed.etag != etag:
@@ -76,9 +76,9 @@ def answer_again(shard: Shard, query: FindCompleted, etag: str, at: At) -> Recei
     return Receipt(index=at.index, stamp=at.stamp, existed=True, size=completed.size, count=completed.version)
 
 
-def forget(shard: Shard, before: Stamp, limit: int) -> int:
+def delete_expired(shard: Shard, before: Stamp, limit: int) -> int:
     """Deletes up to `limit` rows older than `before`, oldest first, and returns their number."""
-    if limit <= 0 or not versions.are_kept(shard.tx):
+    if limit <= 0 or not versions.supports_versioning(shard.tx):
         return 0
     shard.tx.run(
         "DELETE FROM completed_uploads WHERE upload IN"

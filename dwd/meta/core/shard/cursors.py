@@ -22,7 +22,7 @@ VALUE_BYTES_MAX = 8 * 1024
 CURSORS_MAX = 200_000
 """Allows two cursors for every possible bucket."""
 NO_BUCKET = ""
-"""The bucket name for cursors on the whole shard's change feed. `encode_place` makes their values."""
+"""The bucket name for cursors on the whole shard's change feed. `encode_feed_position` makes their values."""
 
 
 def upgrade(tx: Tx) -> None:
@@ -34,14 +34,14 @@ def upgrade(tx: Tx) -> None:
         )
 
 
-def are_kept(reader: Reader) -> bool:
+def is_supported(reader: Reader) -> bool:
     return has_version(reader, VERSION)
 
 
 def set_cursor(shard: Shard, command: SetCursor, at: At) -> Receipt:
     if not 0 < len(command.name) <= NAME_CHARACTERS_MAX or len(command.value) > VALUE_BYTES_MAX:
         raise InvalidArgument("meta.cursor", "a cursor's name or value is too long")
-    if shard.gate(command.bucket)[1]:
+    if shard.read_bucket_state(command.bucket)[1]:
         raise Busy("meta.bucket_sealed", f"bucket {command.bucket} is being deleted")
     key = (command.bucket, command.name)
     old = shard.tx.row("SELECT 1 FROM cursors WHERE bucket = ? AND name = ?", key)
@@ -57,24 +57,24 @@ def set_cursor(shard: Shard, command: SetCursor, at: At) -> Receipt:
 
 
 def cursor(reader: Reader, query: GetCursor) -> CursorAnswer:
-    if not are_kept(reader):
+    if not is_supported(reader):
         return CursorAnswer(value=b"")
     row = reader.row("SELECT value FROM cursors WHERE bucket = ? AND name = ?", (query.bucket, query.name))
     return CursorAnswer(value=b"" if row is None else row[0])
 
 
-def forget(shard: Shard, bucket: str) -> None:
+def delete_cursors(shard: Shard, bucket: str) -> None:
     """Deletes the cursors of a bucket that is being deleted. If the bucket survives, its scans start over."""
-    if are_kept(shard.tx):
+    if is_supported(shard.tx):
         shard.tx.run("DELETE FROM cursors WHERE bucket = ?", (bucket,))
 
 
-def encode_place(index: int, stamp: int) -> bytes:
+def encode_feed_position(index: int, stamp: int) -> bytes:
     """Encodes a change feed position: the log index reached, and the stamp up to which all writes were seen."""
     return f"{index} {stamp}".encode()
 
 
-def decode_place(value: bytes) -> tuple[LogIndex, Stamp] | None:
+def decode_feed_position(value: bytes) -> tuple[LogIndex, Stamp] | None:
     """Decodes a change feed position, or returns None if it is malformed."""
     match [parse_number(word) for word in value.decode(errors="replace").split()]:
         case [int(index), int(stamp)]:

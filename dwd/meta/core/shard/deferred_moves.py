@@ -21,7 +21,7 @@ def defer(tx: Tx, bucket: str, key: bytes, version: int, at: At) -> None:
         tx.run("INSERT OR REPLACE INTO restores VALUES (?, ?, ?, ?)", (bucket, key, version, -at.stamp))
 
 
-def due_above(reader: Reader) -> int:
+def read_due_threshold(reader: Reader) -> int:
     """Returns a threshold for `restores.until`. Rows at or below it are not due yet."""
     if not has_version(reader, VERSION):
         return -INTEGER_MAX

@@ -121,7 +121,7 @@ def _reclass_manifest(shard: Shard, job: int, target: str, progress: int) -> tup
     row_extents, following = _read_extents(shard, list_id, position), []
     if row_extents and row_extents[-1].length:  # the rest of that block may begin the next part
         following = _read_extents(shard, _find_part_list(shard, int(manifest), part + 1), 0)[:1]
-    references.reclass(shard, [extent.block for extent in row_extents + following], storage_class)
+    references.set_storage_class(shard, [extent.block for extent in row_extents + following], storage_class)
     reached = progress + len(row_extents) if row_extents else (part + 1) << 32
     shard.tx.run("UPDATE drains SET progress = ? WHERE id = ?", (reached, job))
     return len(row_extents), True
@@ -183,13 +183,13 @@ def iter_parts(encoded: bytes) -> Iterator[tuple[int, int, int]]:
     return PART.iter_unpack(encoded)
 
 
-def give_up_list(shard: Shard, target: int) -> None:
+def discard_list(shard: Shard, target: int) -> None:
     """Ends a staged list's lease, and queues the list for deletion."""
     shard.tx.run("UPDATE lists SET held = 1 WHERE list = ?", (target,))
     queue(shard, DrainKind.LIST, target)
 
 
-def give_up_upload(shard: Shard, bucket: str, key: bytes, upload: str) -> None:
+def discard_upload(shard: Shard, bucket: str, key: bytes, upload: str) -> None:
     shard.tx.run("DELETE FROM uploads WHERE bucket = ? AND key = ? AND upload = ?", (bucket, key, upload))
-    shard.use(bucket, uploads=-1)
+    shard.add_usage(bucket, uploads=-1)
     queue(shard, DrainKind.UPLOAD, upload)

@@ -67,7 +67,7 @@ def expire_abandoned(shard: Shard, command: ExpireAbandoned, at: At) -> Receipt:
     """Discards long-idle staged lists and uploads, and old records of completed uploads."""
     if not 0 < command.limit <= DRAIN_LIMIT_MAX:
         raise InvalidArgument("meta.limit", f"a limit of 1 to {DRAIN_LIMIT_MAX} rows")
-    if shard.trims():  # an upload of the sibling must not let go of its blocks before they are claimed
+    if shard.is_trimming():  # an upload of the sibling must not let go of its blocks before they are claimed
         return Receipt(index=at.index, stamp=at.stamp)
     lists = list(
         shard.tx.rows(
@@ -76,7 +76,7 @@ def expire_abandoned(shard: Shard, command: ExpireAbandoned, at: At) -> Receipt:
         )
     )
     for (target,) in lists:
-        drain.give_up_list(shard, target)
+        drain.discard_list(shard, target)
     uploads = list(
         shard.tx.rows(
             "SELECT bucket, key, upload FROM uploads WHERE touched < ? ORDER BY touched, bucket, key, upload LIMIT ?",
@@ -84,9 +84,9 @@ def expire_abandoned(shard: Shard, command: ExpireAbandoned, at: At) -> Receipt:
         )
     )
     for bucket, key, upload in uploads:
-        drain.give_up_upload(shard, bucket, key, upload)
+        drain.discard_upload(shard, bucket, key, upload)
     count = len(lists) + len(uploads)
-    count += completed_uploads.forget(shard, command.uploads_before, command.limit - count)
+    count += completed_uploads.delete_expired(shard, command.uploads_before, command.limit - count)
     return Receipt(index=at.index, stamp=at.stamp, count=count, more=count == command.limit)
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dwd.base.errors import Busy
 from dwd.base.ids import JobId
-from dwd.meta.core.fencing import Fence, fenced
+from dwd.meta.core.fencing import Fence, make_fenced_error
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import SweepFences
 from dwd.meta.core.shard.queries import FencesAnswer
@@ -23,19 +23,19 @@ FLOOR = "job_floor"
 
 def check(shard: Shard, fence: Fence) -> None:
     """Raises Conflict job.fenced, or Busy job.fences if the table of fences is full."""
-    if fence.job < floor(shard):
-        raise fenced(fence, 0)
+    if fence.job < read_job_floor(shard):
+        raise make_fenced_error(fence, 0)
     known = shard.tx.row("SELECT epoch FROM fences WHERE job = ?", (fence.job,))
     if known is not None:
         if known[0] > fence.epoch:
-            raise fenced(fence, 0 if known[0] == OVER else known[0])
+            raise make_fenced_error(fence, 0 if known[0] == OVER else known[0])
         return
     count = shard.tx.row("SELECT count(*) FROM fences") or (0,)
     if count[0] >= FENCES_MAX:
         raise Busy("job.fences", f"this shard remembers {FENCES_MAX} jobs, and there are older ones than they")
 
 
-def keep(shard: Shard, fence: Fence) -> None:
+def store_fence(shard: Shard, fence: Fence) -> None:
     """Stores the fence. Call `check` first."""
     shard.tx.run(
         "INSERT INTO fences VALUES (?1, ?2) ON CONFLICT DO UPDATE SET epoch = ?2 WHERE epoch < ?2",
@@ -49,7 +49,7 @@ def hold_fence(at: At) -> Receipt:
 
 
 def sweep_fences(shard: Shard, command: SweepFences, at: At) -> Receipt:
-    above = max(command.below, floor(shard))
+    above = max(command.below, read_job_floor(shard))
     shard.tx.run("UPDATE counters SET value = ?1 WHERE name = ?2 AND value <> ?1", (above, FLOOR))
     shard.tx.run("DELETE FROM fences WHERE job < ?", (above,))
     removed = shard.tx.changed()
@@ -59,7 +59,7 @@ def sweep_fences(shard: Shard, command: SweepFences, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, count=removed)
 
 
-def floor(shard: Shard) -> int:
+def read_job_floor(shard: Shard) -> int:
     job_floor: int = (shard.tx.row("SELECT value FROM counters WHERE name = ?", (FLOOR,)) or (0,))[0]
     return job_floor
 

@@ -67,7 +67,7 @@ def write(tx: Tx, changes: Mapping[HoldingKey, int]) -> None:
             )
 
 
-def holdings(reader: Reader, query: GetHoldings) -> HoldingsAnswer:
+def read_block_counts(reader: Reader, query: GetHoldings) -> HoldingsAnswer:
     if not is_counted(reader):
         return HoldingsAnswer(counted=False, holdings=())
     if query.limit > 0:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, Unavailable
 from dwd.base.ids import stamp_ms
-from dwd.base.strong_buckets import not_offered
+from dwd.base.strong_buckets import strong_unsupported_error
 from dwd.base.versions import CURRENT, LATEST, NULL_VERSION, UNLOCKED, Versioning
 from dwd.meta.core.shard import objects, versions
 from dwd.meta.core.shard.commands import CompleteUpload, DeleteObject, Imported, PutObject
@@ -25,12 +25,12 @@ def check(shard: Shard, command: Importing, at: At) -> None:
         return
     bucket, key = command.bucket, command.key.encode()
     if command.era:
-        raise not_offered(bucket, "importing versions")
+        raise strong_unsupported_error(bucket, "importing versions")
     if command.versioning is Versioning.OFF and (isinstance(command, DeleteObject) or not imported.is_null):
         raise InvalidArgument("meta.needs_versioning", f"bucket {bucket} keeps no versions")
     if imported.stamp <= LATEST:
         raise InvalidArgument("meta.version_name", "a version cannot be older than 1970")
-    if imported.stamp >= local_writes.dotted(shard, bucket, at).stamp:
+    if imported.stamp >= local_writes.make_version_time(shard, bucket, at).stamp:
         raise Unavailable(
             "meta.clock_behind",
             "the version is younger than this cluster's time, and would hide what clients write",
@@ -45,12 +45,12 @@ def check(shard: Shard, command: Importing, at: At) -> None:
         raise PermissionDenied("objects.locked", "the null version is locked")
 
 
-def place(shard: Shard, command: Importing, imported: Imported, new: objects.NewObject, at: At) -> int:
+def insert_imported(shard: Shard, command: Importing, imported: Imported, new: objects.NewObject, at: At) -> int:
     """Inserts the imported version, and returns its version ID. Call `check` first."""
     bucket, slot = command.bucket, Slot(key=command.key, name=NULL_VERSION if imported.is_null else imported.stamp)
     marker, lock = (True, UNLOCKED) if isinstance(command, DeleteObject) else (False, command.lock)
     content = Content(size=new.size, etag=new.etag, modified=imported.stamp, marker=marker, lock=lock)
-    slots.refill(shard, bucket, slot, (content, new), at, versioning=command.versioning, keep_as=0)
-    dotted = local_writes.dotted(shard, bucket, at)
-    local_writes.written(shard, bucket, slot.key.encode(), slot.name, dotted, size=new.size, etag=new.etag)
+    slots.replace_version(shard, bucket, slot, (content, new), at, versioning=command.versioning, keep_as=0)
+    dotted = local_writes.make_version_time(shard, bucket, at)
+    local_writes.record_write(shard, bucket, slot.key.encode(), slot.name, dotted, size=new.size, etag=new.etag)
     return CURRENT if command.versioning is Versioning.OFF else slot.name

@@ -12,7 +12,7 @@ from dwd.base.limits import BLOCKS_PER_ROW_MAX
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import blocks, classes, extents, references
 from dwd.meta.core.shard.commands import DropStaged, StageBlocks
-from dwd.meta.core.shard.drain import PART, give_up_list
+from dwd.meta.core.shard.drain import PART, discard_list
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At
 
@@ -81,7 +81,7 @@ def append(
         )
 
 
-def hold_shared(shard: Shard, new: Staged, shared: Sequence[extents.Extent], length: int, at: At) -> None:
+def write_shared_list(shard: Shard, new: Staged, shared: Sequence[extents.Extent], length: int, at: At) -> None:
     """Writes a permanent list of `length` bytes that shares existing blocks."""
     shard.tx.run(
         "INSERT INTO lists VALUES (?, ?, ?, 1, ?, ?, ?, x'')",
@@ -89,7 +89,7 @@ def hold_shared(shard: Shard, new: Staged, shared: Sequence[extents.Extent], len
     )
     shard.tx.run("INSERT INTO list_rows VALUES (?, 0, 0, ?)", (new.list, extents.encode(shared)))
     for extent in shared:
-        references.share(shard, extent.block)
+        references.add_reference(shard, extent.block)
 
 
 def make_manifest(shard: Shard, parts: Iterable[tuple[int, int, int]]) -> int:
@@ -121,5 +121,5 @@ def drop_staged(shard: Shard, command: DropStaged, at: At) -> Receipt:
     row = shard.tx.row("SELECT bucket, key, held FROM lists WHERE list = ?", (command.staged,))
     is_leased = row is not None and row == (command.bucket, command.key.encode(), 0)
     if is_leased:
-        give_up_list(shard, command.staged)
+        discard_list(shard, command.staged)
     return Receipt(index=at.index, stamp=at.stamp, existed=is_leased)

@@ -12,7 +12,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import classes, deferred_moves, drain, extents, references, versions
 from dwd.meta.core.shard.commands import MOVED_MAX, ClassCommand, Moved, MoveVersions, SettleBlocks
 from dwd.meta.core.shard.objects import Present
-from dwd.meta.core.shard.state import Shard, check_facts
+from dwd.meta.core.shard.state import Shard, check_metadata
 from dwd.meta.core.tx import At
 
 
@@ -27,8 +27,8 @@ def _move_versions(shard: Shard, command: MoveVersions, at: At) -> Receipt:
         raise InvalidArgument("meta.limit", f"at most {MOVED_MAX} versions move to a class at a time")
     classes.check(shard.tx, command.storage_class)
     for target in command.versions:
-        shard.admit_copy(command.bucket, target.key.encode(), command.bucket_epoch)
-        check_facts(size=0, etag="", headers=target.headers, checksum="")
+        shard.check_key_writable(command.bucket, target.key.encode(), command.bucket_epoch)
+        check_metadata(size=0, etag="", headers=target.headers, checksum="")
     moved = sum(move(shard, command.bucket, target, command.storage_class, at) for target in command.versions)
     return Receipt(index=at.index, stamp=at.stamp, count=moved)
 
@@ -44,7 +44,7 @@ def move(
     version = versions.find(shard.tx, bucket, key, one.version)
     if version is None or version.marker or version.content.changed != one.seen:
         return False
-    versions.describe(shard, bucket, key, version, one.headers, at)
+    versions.replace_headers(shard, bucket, key, version, one.headers, at)
     if not _reclass(shard, version.content, storage_class, shared=shared) and not (shared or again):
         deferred_moves.defer(shard.tx, bucket, key, one.version, at)
     return True
@@ -56,7 +56,7 @@ def _reclass(shard: Shard, content: Present, storage_class: str, *, shared: bool
     A manifest gives False: it is only queued here, and later commands update its blocks.
     """
     if content.blocks is not None:
-        return references.reclass(shard, extents.names(content.blocks), storage_class, shared=shared)
+        return references.set_storage_class(shard, extents.names(content.blocks), storage_class, shared=shared)
     if content.manifest is not None:
         row = shard.tx.row("SELECT refs FROM manifests WHERE manifest = ?", (content.manifest,))
         if row is not None and (shared or row[0] == 1):

@@ -69,10 +69,10 @@ _FIND = f"SELECT {PRESENT} FROM objects WHERE bucket = ? AND key = ? AND version
 
 def find(reader: Reader, bucket: str, key: bytes) -> Present | None:
     row = reader.row(_FIND, (bucket, key))
-    return None if row is None else present(row)
+    return None if row is None else decode_present(row)
 
 
-def present(row: Row) -> Present:
+def decode_present(row: Row) -> Present:
     """Decodes a row of the PRESENT columns."""
     return Present(
         size=row[0],
@@ -124,7 +124,7 @@ def version_row(row: Row, *, latest: bool = False) -> ObjectRow:
     )
 
 
-def judge(precondition: Precondition, present: Present | None) -> None:
+def check_precondition(precondition: Precondition, present: Present | None) -> None:
     """Checks a write's preconditions as S3 does (RFC 9110, section 13.2.2). Raises Conflict or NotFound."""
     if precondition.if_match:
         if present is None:
@@ -144,9 +144,9 @@ def write(shard: Shard, bucket: str, key: bytes, new: NewObject, old: Present | 
     put_row(shard, bucket, key, new, at)
     if old is None:
         shard.history.touch(bucket, key, NULL_VERSION)
-        shard.use(bucket, objects=1, size=new.size)
+        shard.add_usage(bucket, objects=1, size=new.size)
     else:
-        shard.use(bucket, size=new.size - old.size)
+        shard.add_usage(bucket, size=new.size - old.size)
         release(shard, bucket, key, NULL_VERSION, old, at)
 
 
@@ -180,9 +180,9 @@ def put_row(shard: Shard, bucket: str, key: bytes, new: NewObject, at: At) -> No
 def remove(shard: Shard, bucket: str, key: bytes, old: Present, at: At, *, expired: bool = False) -> None:
     """Deletes the object, releases its data and leaves a tombstone."""
     remove_row(shard, bucket, key, at)
-    shard.use(bucket, objects=-1, size=-old.size)
+    shard.add_usage(bucket, objects=-1, size=-old.size)
     release(shard, bucket, key, NULL_VERSION, old, at)
-    local_writes.deleted(shard, bucket, key, NULL_VERSION, at, expired=expired)
+    local_writes.record_deletion(shard, bucket, key, NULL_VERSION, at, expired=expired)
     if shard.outbox.watches(bucket):
         shard.outbox.add(bucket, key, ObjectChange(Event.DELETED, CURRENT))
 
@@ -199,7 +199,7 @@ def share(shard: Shard, source: Present | NewObject) -> None:
         shard.tx.run("UPDATE manifests SET refs = refs + 1 WHERE manifest = ?", (source.manifest,))
     elif source.blocks is not None:
         for block in extents.names(source.blocks):
-            references.share(shard, block)
+            references.add_reference(shard, block)
 
 
 def release(shard: Shard, bucket: str, key: bytes, version: int, old: Present, at: At) -> None:
@@ -207,14 +207,16 @@ def release(shard: Shard, bucket: str, key: bytes, version: int, old: Present, a
     shard.history.touch(bucket, key, version)
     place = (old.inline_id, old.blocks, old.manifest)
     # Nobody has seen the inline bytes that this very command wrote, and it may need their id again.
-    holders = 0 if old.inline_id == at.index else shard.history.inherit(bucket, key, version, old.size, place, at)
+    holders = (
+        0 if old.inline_id == at.index else shard.history.retain_deleted_data(bucket, key, version, old.size, place, at)
+    )
     if not holders:
-        give_up(shard, *place, at)
+        release_data(shard, *place, at)
     for _ in range(1, holders):
         share(shard, old)
 
 
-def give_up(shard: Shard, inline_id: int | None, named: bytes | None, manifest: int | None, at: At) -> None:
+def release_data(shard: Shard, inline_id: int | None, named: bytes | None, manifest: int | None, at: At) -> None:
     """Drops one reference to inline bytes, to the blocks that extents name, or to a manifest."""
     if inline_id is not None:
         shard.tx.run("DELETE FROM inline_data WHERE id = ?", (inline_id,))

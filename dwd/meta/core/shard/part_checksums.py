@@ -19,16 +19,18 @@ def upgrade(tx: Tx) -> None:
         tx.run("ALTER TABLE manifests ADD COLUMN checksums BLOB NOT NULL DEFAULT x''")
 
 
-def are_kept(reader: Reader) -> bool:
+def is_supported(reader: Reader) -> bool:
     return has_version(reader, VERSION)
 
 
-def note(tx: Tx, manifest: int, checksums: Sequence[str]) -> None:
-    if all(checksums) and are_kept(tx):
+def store_checksums(tx: Tx, manifest: int, checksums: Sequence[str]) -> None:
+    if all(checksums) and is_supported(tx):
         tx.run("UPDATE manifests SET checksums = ? WHERE manifest = ?", ("\n".join(checksums).encode(), manifest))
 
 
 def read(reader: Reader, manifest: int, count: int) -> list[str]:
     """Returns the checksums of all `count` parts, or empty strings if none are stored."""
-    row = reader.row("SELECT checksums FROM manifests WHERE manifest = ?", (manifest,)) if are_kept(reader) else None
+    row = (
+        reader.row("SELECT checksums FROM manifests WHERE manifest = ?", (manifest,)) if is_supported(reader) else None
+    )
     return row[0].decode().split("\n") if row is not None and row[0] else [""] * count

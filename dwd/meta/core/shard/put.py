@@ -17,7 +17,7 @@ from dwd.meta.core.shard.commands import (
     DeleteSeen,
     PutObject,
 )
-from dwd.meta.core.shard.state import Shard, check_facts, check_sealing
+from dwd.meta.core.shard.state import Shard, check_key_envelope, check_metadata
 from dwd.meta.core.shard.strong import drafts
 from dwd.meta.core.tx import At
 
@@ -30,8 +30,8 @@ Draftable = PutObject | DeleteObject | CopyInsideShard | CompleteUpload
 def put_object(shard: Shard, command: PutObject, at: At) -> Receipt:
     key = command.key.encode()
     shard.admit(command.bucket, key, command.bucket_epoch)
-    check_facts(size=command.size, etag=command.etag, headers=command.headers, checksum=command.checksum)
-    check_sealing(command.sealing)
+    check_metadata(size=command.size, etag=command.etag, headers=command.headers, checksum=command.checksum)
+    check_key_envelope(command.sealing)
     versions.check(shard, command.versioning, command.lock)
     classes.check(shard.tx, command.storage_class)
     imports.check(shard, command, at)
@@ -39,7 +39,7 @@ def put_object(shard: Shard, command: PutObject, at: At) -> Receipt:
     first = member is not None and bundles.check_joining(shard, command, member, at)
     staged = _check_source(shard, command, key, at) if member is None else None
     old = objects.find(shard.tx, command.bucket, key)
-    objects.judge(command.precondition, old)
+    objects.check_precondition(command.precondition, old)
     quotas.check(shard, command.bucket, key, command.size, old, command.versioning, command.room)
 
     encoded_extents: bytes | None = None
@@ -62,11 +62,11 @@ def put_object(shard: Shard, command: PutObject, at: At) -> Receipt:
         blocks=encoded_extents,
         manifest=None if staged is None else staged.list,
     )
-    name = keep(shard, command, new, old, at)
+    name = store_object(shard, command, new, old, at)
     return Receipt(index=at.index, stamp=at.stamp, existed=old is not None, size=command.size, count=name)
 
 
-def keep(
+def store_object(
     shard: Shard,
     command: PutObject | CopyInsideShard | CompleteUpload,
     new: objects.NewObject,
@@ -77,7 +77,7 @@ def keep(
     if command.era:
         return drafts.write(shard, command.bucket, command.key, new, at)
     if not isinstance(command, CopyInsideShard) and command.imported is not None:
-        return imports.place(shard, command, command.imported, new, at)
+        return imports.insert_imported(shard, command, command.imported, new, at)
     key = command.key.encode()
     return versions.write(shard, command.bucket, key, new, old, at, versioning=command.versioning, lock=command.lock)
 
@@ -107,12 +107,14 @@ def delete_object(shard: Shard, command: DeleteObject, at: At) -> Receipt:
     shard.admit(command.bucket, key, command.bucket_epoch)
     versions.check(shard, command.versioning)
     old = objects.find(shard.tx, command.bucket, key)
-    objects.judge(command.precondition, old)
+    objects.check_precondition(command.precondition, old)
     if (imported := command.imported) is not None:
         imports.check(shard, command, at)
-        check_facts(size=0, etag="", headers=imported.marker_headers, checksum="")
+        check_metadata(size=0, etag="", headers=imported.marker_headers, checksum="")
         marker = objects.NewObject(size=0, etag="", headers=imported.marker_headers, checksum="", part_count=0)
-        return Receipt(index=at.index, stamp=at.stamp, count=imports.place(shard, command, imported, marker, at))
+        return Receipt(
+            index=at.index, stamp=at.stamp, count=imports.insert_imported(shard, command, imported, marker, at)
+        )
     if command.era:
         return Receipt(index=at.index, stamp=at.stamp, count=drafts.write(shard, command.bucket, command.key, None, at))
     return _delete(shard, command, old, at)
@@ -164,10 +166,10 @@ def copy_inside_shard(shard: Shard, command: CopyInsideShard, at: At) -> Receipt
         raise InvalidArgument("meta.copy_onto_itself", "a copy onto itself must change the headers")
     headers = source.headers if command.headers is None else command.headers
     checksum = source.checksum if command.checksum is None else command.checksum
-    check_sealing(command.sealing)
-    check_facts(size=source.size, etag=source.etag, headers=headers, checksum=checksum)
+    check_key_envelope(command.sealing)
+    check_metadata(size=source.size, etag=source.etag, headers=headers, checksum=checksum)
     old = objects.find(shard.tx, command.bucket, key)
-    objects.judge(command.precondition, old)
+    objects.check_precondition(command.precondition, old)
     quotas.check(shard, command.bucket, key, source.size, old, command.versioning, command.room)
 
     objects.share(shard, source)
@@ -181,5 +183,5 @@ def copy_inside_shard(shard: Shard, command: CopyInsideShard, at: At) -> Receipt
         manifest=source.manifest,
         sealing=command.sealing,
     )
-    name = keep(shard, command, new, old, at)
+    name = store_object(shard, command, new, old, at)
     return Receipt(index=at.index, stamp=at.stamp, existed=old is not None, size=source.size, count=name)

@@ -29,7 +29,7 @@ def check(
     if versioning is Versioning.SUSPENDED:
         null_version = versions.find(shard.tx, bucket, key, NULL_VERSION)
         replaced = None if null_version is None else null_version.content
-    held_objects, held_bytes = shard.used(bucket)
+    held_objects, held_bytes = shard.read_usage(bucket)
     more_objects, more_bytes = int(replaced is None), size - (0 if replaced is None else replaced.size)
     for more, used, limit, unit in (
         (more_bytes, held_bytes, room.bytes, "bytes"),

@@ -38,7 +38,7 @@ _OLDER = "SELECT 1 FROM versions WHERE bucket = ? AND key = ? AND stamp < ? LIMI
 
 
 def aged_versions(reader: Reader, query: AgedVersions) -> AgedAnswer:
-    if not versions.are_kept(reader):
+    if not versions.supports_versioning(reader):
         return AgedAnswer(versions=(), scanned=0, more=False)
     return _scan_versions(reader, query) if query.kept else _scan_objects(reader, query)
 
@@ -49,7 +49,7 @@ def _scan_objects(reader: Reader, query: AgedVersions) -> AgedAnswer:
     The window doubles while few rows match. It starts small so that rows are not read twice when most match.
     """
     prefix, limit = query.prefix.encode(), page_limit(query.limit)
-    seek, end = bounds.stretch(reader, query.bucket, prefix, query.after_key.encode())
+    seek, end = bounds.scan_range(reader, query.bucket, prefix, query.after_key.encode())
     rows: list[Row] = []
     traces = query.traces if len(query.traces) <= TRACES_MAX else ()
     old = _OLD.format(traced=" OR ".join(f"instr(headers, ?{6 + n})" for n in range(len(traces))) or "TRUE")
@@ -100,7 +100,7 @@ class _NewerVersions:
         self.stamp = NOW
         """The stamp of the next newer version."""
 
-    def pass_by(self, stamp: int, *, marker: bool) -> None:
+    def count_version(self, stamp: int, *, marker: bool) -> None:
         self.newer_objects += not marker and self.newer > 0
         self.newer += 1
         self.stamp = Stamp(stamp)
@@ -112,7 +112,7 @@ def _scan_versions(reader: Reader, query: AgedVersions) -> AgedAnswer:
     if query.after_stamp:
         nearest = list(reader.rows(_IN_FRONT, (query.bucket, after, query.after_stamp, FRONT_MAX)))
         for stamp, marker in reversed(nearest):
-            newer.pass_by(stamp, marker=bool(marker))
+            newer.count_version(stamp, marker=bool(marker))
     aged: list[AgedVersion] = []
     size = 0
     rows = _read_versions(reader, query)
@@ -122,7 +122,7 @@ def _scan_versions(reader: Reader, query: AgedVersions) -> AgedAnswer:
         if (newer.stamp or row[_STAMP]) < query.before:
             aged.append(_describe_version(reader, row, newer))
             size += objects.listed_bytes(row)
-        newer.pass_by(row[_STAMP], marker=bool(row[_MARKER]))
+        newer.count_version(row[_STAMP], marker=bool(row[_MARKER]))
         if len(aged) == limit or size > PAGE_BYTES_MAX:
             return _truncate_page(aged, scanned + 1, newer)
     if len(rows) == VERSIONS_SCANNED:
@@ -141,9 +141,9 @@ def _read_versions(reader: Reader, query: AgedVersions) -> list[Row]:
     """Reads the next version rows after the query's cursor, by key and then newest first."""
     after, prefix = query.after_key.encode(), query.prefix.encode()
     rest: list[Row] = []
-    if query.after_stamp and bounds.bounds_of(reader).holds(query.bucket, after):
+    if query.after_stamp and bounds.bounds_of(reader).contains(query.bucket, after):
         rest = list(reader.rows(_REST_OF_KEY, (query.bucket, after, query.after_stamp, VERSIONS_SCANNED)))
-    behind = (query.bucket, *bounds.stretch(reader, query.bucket, prefix, after), VERSIONS_SCANNED - len(rest))
+    behind = (query.bucket, *bounds.scan_range(reader, query.bucket, prefix, after), VERSIONS_SCANNED - len(rest))
     return rest + list(reader.rows(_KEYS_BEHIND, behind))
 
 

@@ -47,7 +47,7 @@ def gc_page(reader: Reader, query: GcPage) -> GcAnswer:
         )
     )
     return GcAnswer(
-        rows=tuple(GcRow(stored=blocks.given_up(row), since=Stamp(row[9])) for row in rows[:limit]),
+        rows=tuple(GcRow(stored=blocks.decode_unowned_block(row), since=Stamp(row[9])) for row in rows[:limit]),
         more=len(rows) > limit,
     )
 
@@ -56,7 +56,10 @@ def repair_page(reader: Reader, query: RepairPage) -> BlockPageAnswer:
     limit = page_limit(query.limit)
     where = " WHERE (handoffs IS NOT NULL OR missing IS NOT NULL OR wanted IS NOT NULL) AND (place, block) > (?, ?)"
     rows = reader.rows(
-        _OWNED + " INDEXED BY blocks_repair" + where + f" AND {bounds.own_rows(reader)} ORDER BY place, block LIMIT ?",
+        _OWNED
+        + " INDEXED BY blocks_repair"
+        + where
+        + f" AND {bounds.own_rows_sql(reader)} ORDER BY place, block LIMIT ?",
         (*_make_start_key(query.after, -1), limit + 1),
     )
     return _build_page(reader, list(rows), limit)
@@ -65,7 +68,7 @@ def repair_page(reader: Reader, query: RepairPage) -> BlockPageAnswer:
 def block_page(reader: Reader, query: BlockPage) -> BlockPageAnswer:
     limit = page_limit(query.limit)
     rows = reader.rows(
-        f"{_OWNED} WHERE (place, block) > (?, ?) AND place <= ? AND {bounds.own_rows(reader)}"
+        f"{_OWNED} WHERE (place, block) > (?, ?) AND place <= ? AND {bounds.own_rows_sql(reader)}"
         " ORDER BY place, block LIMIT ?",
         (*_make_start_key(query.after, query.first - 1), min(query.last, _PLACE_MAX), limit + 1),
     )
@@ -76,7 +79,7 @@ def bucket_blocks(reader: Reader, query: BucketBlocks) -> BucketBlocksAnswer:
     limit = page_limit(query.scan)
     rows = list(
         reader.rows(
-            f"{_OWNED} WHERE (place, block) > (?, ?) AND {bounds.own_rows(reader)} ORDER BY place, block LIMIT ?",
+            f"{_OWNED} WHERE (place, block) > (?, ?) AND {bounds.own_rows_sql(reader)} ORDER BY place, block LIMIT ?",
             (*_make_start_key(query.after, -1), limit + 1),
         )
     )
@@ -90,7 +93,7 @@ def bucket_blocks(reader: Reader, query: BucketBlocks) -> BucketBlocksAnswer:
 
 
 def due_blocks(reader: Reader, query: DueBlocks) -> DueBlocksAnswer:
-    if not classes.are_kept(reader) or bounds.trimming_to(reader) is not None:  # they can wait for the trim
+    if not classes.is_supported(reader) or bounds.read_trim_bounds(reader) is not None:  # they can wait for the trim
         return DueBlocksAnswer(blocks=(), more=False)
     limit = page_limit(query.limit)
     due = "SELECT block FROM block_classes INDEXED BY block_classes_due WHERE due = 1 AND block > ?"
@@ -101,7 +104,7 @@ def due_blocks(reader: Reader, query: DueBlocks) -> DueBlocksAnswer:
 
 def _add_classes(reader: Reader, page: list[OwnedBlock]) -> tuple[OwnedBlock, ...]:
     """Returns the blocks with their storage classes filled in."""
-    if not (page and classes.are_kept(reader) and reader.row("SELECT 1 FROM block_classes LIMIT 1")):
+    if not (page and classes.is_supported(reader) and reader.row("SELECT 1 FROM block_classes LIMIT 1")):
         return tuple(page)
     return tuple(replace(owned, storage_class=classes.class_of(reader, owned.stored.block)) for owned in page)
 
@@ -110,7 +113,7 @@ def find_blocks(reader: Reader, query: FindBlocks) -> BlockPageAnswer:
     if len(query.blocks) > QUERY_PAGE_MAX:
         raise InvalidArgument("meta.limit", f"a question names at most {QUERY_PAGE_MAX} blocks")
     own, rows = bounds.bounds_of(reader), (blocks.find_block(reader, block) for block in query.blocks)
-    own_rows = [row for row in rows if row and own.holds(row[blocks.BUCKET], row[blocks.KEY])]
+    own_rows = [row for row in rows if row and own.contains(row[blocks.BUCKET], row[blocks.KEY])]
     return BlockPageAnswer(blocks=_add_classes(reader, [_decode_owned(row) for row in own_rows]), more=False)
 
 
@@ -123,7 +126,7 @@ def count_placed(reader: Reader, query: CountPlaced) -> PlacedCounts:
         rows = reader.rows(
             "SELECT profile, substr(?1, place * ?2 / 65536 + 1, 1) AS slot, count(*), sum(length) FROM blocks"
             " WHERE layout_epoch = ?3 AND handoffs IS NULL AND missing IS NULL AND slot < x'ff'"
-            f" AND {_IN_SAMPLE if stride else '?4 = 0'} AND {bounds.own_rows(reader)} GROUP BY profile, slot",
+            f" AND {_IN_SAMPLE if stride else '?4 = 0'} AND {bounds.own_rows_sql(reader)} GROUP BY profile, slot",
             (slots, query.partitions, query.epoch, stride),
         )
         totals += [

@@ -45,12 +45,12 @@ def changes(reader: Reader, query: ChangesPage) -> ChangesAnswer:
 
 
 def _read_page(reader: Reader, after: LogIndex, limit: int) -> list[Change]:
-    own = bounds.own_rows(reader)
+    own = bounds.own_rows_sql(reader)
 
     def rows(statement: LiteralString) -> list[Row]:
         return list(reader.rows(f"{statement} AND {own} ORDER BY changed LIMIT ?", (after, limit)))
 
-    version_rows = rows(_VERSIONS) if versions.are_kept(reader) else []
+    version_rows = rows(_VERSIONS) if versions.supports_versioning(reader) else []
     known = {(row[0], row[2], row[3]) for row in version_rows}
     others = [row for row in (*rows(_OBJECTS), *rows(_TOMBSTONES)) if (row[0], row[2], row[3]) not in known]
     merged = [*(_decode_change(row, kept=True) for row in version_rows), *(_decode_change(row) for row in others)]

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.base.header_format import trace_of_origin
+from dwd.base.header_format import origin_search_bytes
 from dwd.base.ids import BlockId, LayoutEpoch
 from dwd.base.versions import CURRENT, NULL_VERSION
 from dwd.meta.core.shard import blocks, drain, extents, objects, part_checksums, versions
@@ -64,8 +64,13 @@ _OLDER = (
 
 def head(reader: Reader, query: HeadObject) -> ObjectAnswer:
     if query.imported_as:
-        parameters = (query.bucket, query.key.encode(), 2 * IMPORTED_VERSIONS_MAX, trace_of_origin(query.imported_as))
-        if not versions.are_kept(reader) or (row := reader.row(_IMPORTED, parameters)) is None:
+        parameters = (
+            query.bucket,
+            query.key.encode(),
+            2 * IMPORTED_VERSIONS_MAX,
+            origin_search_bytes(query.imported_as),
+        )
+        if not versions.supports_versioning(reader) or (row := reader.row(_IMPORTED, parameters)) is None:
             return ObjectAnswer(object=None)
         query = HeadObject(bucket=query.bucket, key=query.key, version=row[0])
     match = _find(reader, query)
@@ -98,14 +103,14 @@ def get(reader: Reader, query: GetObject) -> ObjectAnswer:
             raise NotFound("meta.no_inline_data", "the object's bytes are not in this database")
         return ObjectAnswer(object=version, inline=data[0])
     offset, end = _resolve_range(version.size, query)
-    placed, more = cover(_walk(reader, row, offset), offset, end, page_limit(query.limit))
+    placed, more = select_range_blocks(_walk(reader, row, offset), offset, end, page_limit(query.limit))
     return ObjectAnswer(object=version, blocks=placed, more=more)
 
 
 def get_blocks(reader: Reader, query: GetBlocks) -> BlocksAnswer:
     end = query.offset + query.length
     walk = _walk_manifest(reader, query.manifest, query.offset, even_deleted=query.even_deleted)
-    placed, more = cover(walk, query.offset, end, page_limit(query.limit))
+    placed, more = select_range_blocks(walk, query.offset, end, page_limit(query.limit))
     return BlocksAnswer(blocks=placed, more=more)
 
 
@@ -151,7 +156,7 @@ def sized_parts(reader: Reader, manifest: int) -> list[tuple[int, str]]:
 def list_objects(reader: Reader, query: ListObjects) -> ListAnswer:
     prefix, delimiter = query.prefix.encode(), query.delimiter.encode()
     limit = page_limit(query.limit)
-    seek, end = bounds.stretch(reader, query.bucket, prefix, query.after.encode(), delimiter)
+    seek, end = bounds.scan_range(reader, query.bucket, prefix, query.after.encode(), delimiter)
     rows: list[Row] = []
     prefixes: list[bytes] = []
     last, size = b"", 0
@@ -199,7 +204,7 @@ def _walk(reader: Reader, row: Row, offset: int) -> Iterator[PlacedBlock]:
     if row[_MANIFEST] is not None:
         yield from _walk_manifest(reader, row[_MANIFEST], offset)
     elif row[_BLOCKS] is not None:
-        yield from place(reader, row[_BLOCKS], 0, 0, b"")
+        yield from locate_extents(reader, row[_BLOCKS], 0, 0, b"")
 
 
 def _walk_manifest(reader: Reader, manifest: int, offset: int, *, even_deleted: bool = False) -> Iterator[PlacedBlock]:
@@ -220,12 +225,12 @@ def walk_list(reader: Reader, target: int, base: int, within: int) -> Iterator[P
         row = reader.row("SELECT blocks FROM list_rows WHERE list = ? AND start = ?", (target, start))
         if row is None:
             raise NotFound("meta.no_such_manifest", "the object was replaced while it was read")
-        yield from place(reader, row[0], base, start, salt)
+        yield from locate_extents(reader, row[0], base, start, salt)
 
 
-def place(reader: Reader, encoded: bytes, base: int, within: int, salt: bytes) -> Iterator[PlacedBlock]:
+def locate_extents(reader: Reader, encoded: bytes, base: int, within: int, salt: bytes) -> Iterator[PlacedBlock]:
     """Yields each extent's block and offset. The first starts at byte `base + within` of the object."""
-    own = bounds.trimming_to(reader)
+    own = bounds.read_trim_bounds(reader)
     for block, start, length in extents.decode(encoded):
         owned, member, elsewhere = _locate(reader, block, own)
         yield PlacedBlock(
@@ -250,7 +255,7 @@ def _locate(reader: Reader, name: BlockId, own: Bounds | None) -> tuple[OwnedBlo
     member = bundled.member if bundled else None
     if row := blocks.find_named(reader, bundled.bundle if bundled else name):
         bucket, key, stored = row[blocks.BUCKET], row[blocks.KEY], blocks.stored_block(row)
-        if own is None or own.holds(bucket, key):
+        if own is None or own.contains(bucket, key):
             return OwnedBlock(stored=stored, bucket=bucket, key=key.decode()), member, False
         length = (member or stored).plain_length
     elif foreign_row := foreign.find(reader, name):
@@ -261,7 +266,9 @@ def _locate(reader: Reader, name: BlockId, own: Bounds | None) -> tuple[OwnedBlo
     return OwnedBlock(stored=unknown, bucket=bucket, key=key.decode()), None, True
 
 
-def cover(walk: Iterator[PlacedBlock], offset: int, end: int, limit: int) -> tuple[tuple[PlacedBlock, ...], bool]:
+def select_range_blocks(
+    walk: Iterator[PlacedBlock], offset: int, end: int, limit: int
+) -> tuple[tuple[PlacedBlock, ...], bool]:
     """Returns the first `limit` blocks of [offset, end), and whether there are more."""
     covering: list[PlacedBlock] = []
     for placed in walk:
@@ -293,8 +300,8 @@ def list_versions(reader: Reader, query: ListVersions) -> VersionsAnswer:
         for row in _read_older_versions(reader, query.bucket, after, query.after_version):
             if not page.add(row, latest=False):
                 return page.answer(truncated=True)
-    seek, end = bounds.stretch(reader, query.bucket, prefix, after, delimiter)
-    statement = _VERSIONS_PAGE if versions.are_kept(reader) else _PAGE_WITHOUT
+    seek, end = bounds.scan_range(reader, query.bucket, prefix, after, delimiter)
+    statement = _VERSIONS_PAGE if versions.supports_versioning(reader) else _PAGE_WITHOUT
     while True:
         rolled: bytes | None = None
         key = b""
@@ -310,13 +317,13 @@ def list_versions(reader: Reader, query: ListVersions) -> VersionsAnswer:
             key = row[1]
         if rolled is None:
             return page.answer(truncated=False)
-        page.roll(rolled)
+        page.add_prefix(rolled)
         seek = successor(rolled)
 
 
 def _read_older_versions(reader: Reader, bucket: str, key: bytes, version: int) -> Iterator[Row]:
     """Returns the key's versions that are older than `version`."""
-    if not versions.are_kept(reader) or not bounds.bounds_of(reader).holds(bucket, key):
+    if not versions.supports_versioning(reader) or not bounds.bounds_of(reader).contains(bucket, key):
         return iter(())
     start = versions.find(reader, bucket, key, version)
     return reader.rows(_OLDER, (bucket, key, version if start is None else start.stamp))
@@ -345,7 +352,7 @@ class _Page:
         self._size += objects.listed_bytes(row)
         return True
 
-    def roll(self, prefix: bytes) -> None:
+    def add_prefix(self, prefix: bytes) -> None:
         self._prefixes.append(prefix.decode())
         self._next = (prefix.decode(), 0)
         self._size += len(prefix)

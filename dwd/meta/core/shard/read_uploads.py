@@ -16,7 +16,7 @@ from dwd.meta.core.shard.queries import (
     UploadsAnswer,
 )
 from dwd.meta.core.shard.ranges import common_prefix, successor
-from dwd.meta.core.shard.read_objects import cover, page_limit, walk_list
+from dwd.meta.core.shard.read_objects import page_limit, select_range_blocks, walk_list
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.rows import ObjectRow, PartRow, UploadRow
 from dwd.meta.core.tx import Reader, Row
@@ -75,7 +75,7 @@ def get_part(reader: Reader, query: GetPart) -> ObjectAnswer:
         sealing=upload.sealing,
     )
     end = min(size, query.offset + query.length)
-    placed, more = cover(walk_list(reader, list_id, 0, query.offset), query.offset, end, QUERY_PAGE_MAX)
+    placed, more = select_range_blocks(walk_list(reader, list_id, 0, query.offset), query.offset, end, QUERY_PAGE_MAX)
     return ObjectAnswer(object=part, blocks=placed, more=more)
 
 
@@ -83,7 +83,7 @@ def list_uploads(reader: Reader, query: ListUploads) -> UploadsAnswer:
     prefix, delimiter = query.prefix.encode(), query.delimiter.encode()
     limit = page_limit(query.limit)
     after = query.after_key.encode()
-    first, end = bounds.stretch(reader, query.bucket, prefix, after, delimiter)
+    first, end = bounds.scan_range(reader, query.bucket, prefix, after, delimiter)
     seek = (first, "")
     listed = after >= max(prefix, bounds.keys_of(reader, query.bucket)[0])
     if query.after_upload and listed and common_prefix(after, prefix, delimiter) is None:

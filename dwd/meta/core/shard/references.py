@@ -16,9 +16,9 @@ from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At
 
 
-def share(shard: Shard, name: BlockId) -> None:
+def add_reference(shard: Shard, name: BlockId) -> None:
     """Counts one more reference."""
-    disown(shard, name)
+    convert_to_foreign(shard, name)
     if members.find(shard.tx, name):
         members.change_refs(shard, name, 1)
     elif row := blocks.find_named(shard.tx, name):
@@ -29,7 +29,7 @@ def share(shard: Shard, name: BlockId) -> None:
 
 def release(shard: Shard, name: BlockId, at: At) -> None:
     """Drops one reference."""
-    disown(shard, name)
+    convert_to_foreign(shard, name)
     if member := members.find(shard.tx, name):
         if member.refs > 1:
             members.change_refs(shard, name, -1)
@@ -39,22 +39,22 @@ def release(shard: Shard, name: BlockId, at: At) -> None:
         if row[blocks.REFS] > 1:
             blocks.change_refs(shard, row, -1)
         else:
-            blocks.collect(shard, row, at)
+            blocks.queue_for_gc(shard, row, at)
     else:
         foreign.change_refs(shard.tx, name, -1)
 
 
-def reclass(shard: Shard, names: Iterable[BlockId], storage_class: str, *, shared: bool = False) -> bool:
+def set_storage_class(shard: Shard, names: Iterable[BlockId], storage_class: str, *, shared: bool = False) -> bool:
     """Changes the storage class of one object's blocks, and returns whether all of them changed.
 
     Blocks that other objects reference are skipped unless `shared` is set. Another shard's blocks are always skipped.
     """
     all_changed = True
     for name, own in Counter(names).items():
-        disown(shard, name)
+        convert_to_foreign(shard, name)
         if member := members.find(shard.tx, name):
             if shared or member.refs == own:
-                members.reclass(shard, name, storage_class)
+                members.set_storage_class(shard, name, storage_class)
             else:
                 all_changed = False
         elif (row := blocks.find_named(shard.tx, name)) and (shared or row[blocks.REFS] == own):
@@ -66,10 +66,10 @@ def reclass(shard: Shard, names: Iterable[BlockId], storage_class: str, *, share
 
 def claim(shard: Shard, name: BlockId) -> None:
     """Holds a reference to a local block on behalf of other shards. It does nothing for another shard's block."""
-    disown(shard, name)
+    convert_to_foreign(shard, name)
     if is_own(shard, name) and not foreign.is_claimed(shard.tx, name):
         shard.tx.run("INSERT INTO claims VALUES (?)", (name,))
-        share(shard, name)
+        add_reference(shard, name)
 
 
 def end_claim(shard: Shard, name: BlockId, at: At) -> bool:
@@ -81,25 +81,25 @@ def end_claim(shard: Shard, name: BlockId, at: At) -> bool:
 
 
 def is_own(shard: Shard, name: BlockId) -> bool:
-    """Returns whether this shard owns the block. While a split is being trimmed, call `disown` first."""
+    """Returns whether this shard owns the block. While a split is being trimmed, call `convert_to_foreign` first."""
     return bool(members.find(shard.tx, name) or blocks.find_named(shard.tx, name))
 
 
-def disown(shard: Shard, name: BlockId) -> None:
+def convert_to_foreign(shard: Shard, name: BlockId) -> None:
     """Replaces the row of a block that a split gave to the sibling shard with a cross-shard reference."""
-    if foreign_row := take_out(shard, name):
-        foreign.keep(shard.tx, foreign_row)
+    if foreign_row := remove_sibling_row(shard, name):
+        foreign.store_reference(shard.tx, foreign_row)
 
 
-def take_out(shard: Shard, name: BlockId) -> foreign.ForeignRow | None:
+def remove_sibling_row(shard: Shard, name: BlockId) -> foreign.ForeignRow | None:
     """Removes a block's row if the sibling shard owns it. Returns the cross-shard reference that must replace it."""
-    if not shard.trims():
+    if not shard.is_trimming():
         return None
     member = members.find(shard.tx, name)
     row = blocks.find_named(shard.tx, member.bundle if member else name)
-    if row is None or shard.bounds().holds(row[blocks.BUCKET], row[blocks.KEY]):
+    if row is None or shard.bounds().contains(row[blocks.BUCKET], row[blocks.KEY]):
         return None
-    if member is None or members.take_out(shard, member):
-        blocks.forget(shard, row)
+    if member is None or members.remove_without_tombstone(shard, member):
+        blocks.delete_block_row(shard, row)
     content, refs = (member.member, member.refs) if member else (blocks.stored_block(row), row[blocks.REFS])
     return foreign.ForeignRow(name, row[blocks.BUCKET], row[blocks.KEY], content.plain_length, refs)

@@ -61,7 +61,7 @@ class Shard:
         self._trims: bool | None = None
         self._closed: bool | None = None
 
-    def use(
+    def add_usage(
         self, bucket: str, *, objects: int = 0, size: int = 0, uploads: int = 0, packed: int = 0, stored: int = 0
     ) -> None:
         """Adjusts a bucket's usage. `packed` is plaintext in blocks, and `stored` its compressed, encrypted size."""
@@ -72,13 +72,13 @@ class Shard:
         counts[3] += packed
         counts[4] += stored
 
-    def used(self, bucket: str) -> tuple[int, int]:
+    def read_usage(self, bucket: str) -> tuple[int, int]:
         """Returns the bucket's object and byte counts, including this batch's changes."""
         row = self.tx.row("SELECT objects, bytes FROM buckets WHERE bucket = ?", (bucket,)) or (0, 0)
         counts = self._usage.get(bucket, (0, 0))
         return row[0] + counts[0], row[1] + counts[1]
 
-    def use_layout(self, epoch: LayoutEpoch, blocks: int) -> None:
+    def add_layout_refs(self, epoch: LayoutEpoch, blocks: int) -> None:
         """Adjusts the number of rows in `blocks` and `gc` that reference the layout.
 
         Garbage blocks in remote tiers do not count. Deleting them needs no layout, and their remote may be gone for
@@ -91,7 +91,7 @@ class Shard:
         key = holdings.key_of(stored, bucket)
         self._holdings[key] = self._holdings.get(key, 0) + blocks
 
-    def count(self, counter: str, change: int) -> None:
+    def add_to_counter(self, counter: str, change: int) -> None:
         self._counters[counter] = self._counters.get(counter, 0) + change
 
     def flush(self) -> None:
@@ -132,10 +132,10 @@ class Shard:
                 tx.run("UPDATE counters SET value = value + ? WHERE name = ?", (change, name))
             self._counters.clear()
 
-    def keeps_classes(self) -> bool:
+    def supports_classes(self) -> bool:
         """Returns whether the active version supports storage classes."""
         if self._classes_kept is None:
-            self._classes_kept = classes.are_kept(self.tx)
+            self._classes_kept = classes.is_supported(self.tx)
         return self._classes_kept
 
     def has_remote_tiers(self) -> bool:
@@ -147,7 +147,7 @@ class Shard:
     def keeps_bundles(self) -> bool:
         """Returns whether the active version lets small objects share blocks."""
         if self._bundles_kept is None:
-            self._bundles_kept = bundles.are_kept(self.tx)
+            self._bundles_kept = bundles.is_supported(self.tx)
         return self._bundles_kept
 
     def bounds(self) -> Bounds:
@@ -155,10 +155,10 @@ class Shard:
             self._bounds = bounds.bounds_of(self.tx)
         return self._bounds
 
-    def trims(self) -> bool:
+    def is_trimming(self) -> bool:
         """Returns whether the shard still has rows of its sibling."""
         if self._trims is None:
-            self._trims = bounds.trimming_to(self.tx) is not None
+            self._trims = bounds.read_trim_bounds(self.tx) is not None
         return self._trims
 
     def end_trimming(self) -> None:
@@ -177,7 +177,7 @@ class Shard:
 
     def require_own(self, bucket: str, key: bytes) -> None:
         """Raises Conflict KEY_ELSEWHERE if the key belongs to another shard."""
-        if not self.bounds().holds(bucket, key):
+        if not self.bounds().contains(bucket, key):
             raise Conflict(KEY_ELSEWHERE, "the shard was split between the keys of the request", hint="try again")
 
     def region_for(self, bucket: str) -> RegionId:
@@ -185,14 +185,16 @@ class Shard:
         known = self._regions.get(bucket)
         if known is None:
             row = (
-                self.tx.row("SELECT own FROM shares WHERE bucket = ?", (bucket,)) if schema.are_kept(self.tx) else None
+                self.tx.row("SELECT own FROM shares WHERE bucket = ?", (bucket,))
+                if schema.is_supported(self.tx)
+                else None
             )
             if len(self._regions) >= GATES_MAX:
                 self._regions.clear()
             known = self._regions[bucket] = RegionId(0 if row is None else row[0])
         return known
 
-    def sharing_changed(self, bucket: str) -> None:
+    def invalidate_region(self, bucket: str) -> None:
         """Invalidates the cached result of `region_for`."""
         self._regions.pop(bucket, None)
 
@@ -207,14 +209,14 @@ class Shard:
         self.tx.run("UPDATE counters SET value = max(value, ?) WHERE name = 'layout_fence'", (below,))
         self._layout_fence = None
 
-    def set_gate(self, bucket: str, epoch: int, *, sealed: bool) -> None:
+    def set_bucket_epoch(self, bucket: str, epoch: int, *, sealed: bool) -> None:
         self.tx.run(
             "INSERT INTO buckets VALUES (?1, ?2, ?3, 0, 0, 0, 0, 0) ON CONFLICT DO UPDATE SET epoch = ?2, sealed = ?3",
             (bucket, epoch, int(sealed)),
         )
         self._gates.pop(bucket, None)
 
-    def gate(self, bucket: str) -> tuple[int, bool]:
+    def read_bucket_state(self, bucket: str) -> tuple[int, bool]:
         """Returns the bucket's epoch, and whether it is sealed for deletion."""
         known = self._gates.get(bucket)
         if known is None:
@@ -234,25 +236,25 @@ class Shard:
         )
         self._refusal = self._strong_buckets = None
 
-    def named_by_pacts(self) -> frozenset[str]:
+    def strong_buckets(self) -> frozenset[str]:
         """Returns the names of the strong buckets."""
         if self._strong_buckets is None:
             statement = "SELECT bucket FROM pacts WHERE era > 0 AND state IS NOT NULL"
             self._strong_buckets = frozenset(
-                row[0] for row in (self.tx.rows(statement) if schema.are_kept(self.tx) else ())
+                row[0] for row in (self.tx.rows(statement) if schema.is_supported(self.tx) else ())
             )
         return self._strong_buckets
 
     def admit(self, bucket: str, key: bytes, epoch: int) -> None:
-        """Checks that a local write is allowed. Raises Unavailable geo.region_closed, or as `admit_copy` does."""
+        """Checks that a local write is allowed. Raises Unavailable geo.region_closed, or as `check_key_writable` does."""
         if self._refusal is None:
-            row = self.tx.row("SELECT refusal FROM write_gate") if schema.are_kept(self.tx) else None
+            row = self.tx.row("SELECT refusal FROM write_gate") if schema.is_supported(self.tx) else None
             self._refusal = "" if row is None else row[0]
         if self._refusal:
             raise region_closed(self._refusal)
-        self.admit_copy(bucket, key, epoch)
+        self.check_key_writable(bucket, key, epoch)
 
-    def admit_copy(self, bucket: str, key: bytes, epoch: int) -> None:
+    def check_key_writable(self, bucket: str, key: bytes, epoch: int) -> None:
         """Raises unless a proposer that read the bucket at `epoch` may change the key.
 
         This check suffices for a version that already exists in another region or storage class.
@@ -262,20 +264,20 @@ class Shard:
         if not bucket or len(bucket) > BUCKET_NAME_BYTES_MAX or "\0" in bucket:
             raise InvalidArgument("meta.bucket_name", "not a bucket name")
         self.require_own(bucket, key)
-        newest, sealed = self.gate(bucket)
+        newest, sealed = self.read_bucket_state(bucket)
         if epoch < newest:
             raise Conflict("meta.bucket_stale", f"bucket {bucket} changed meanwhile", epoch=newest)
         if sealed and epoch == newest:
             raise Busy("meta.bucket_sealed", f"bucket {bucket} is being deleted")
         self._admitted_epoch = epoch
 
-    def close_behind(self, bucket: str) -> None:
+    def fence_stale_writers(self, bucket: str) -> None:
         """Raises the bucket's epoch to that of the last admitted command, so that staler writers are rejected."""
-        if self.gate(bucket)[0] < self._admitted_epoch:
-            self.set_gate(bucket, self._admitted_epoch, sealed=False)
+        if self.read_bucket_state(bucket)[0] < self._admitted_epoch:
+            self.set_bucket_epoch(bucket, self._admitted_epoch, sealed=False)
 
 
-def check_facts(*, size: int, etag: str, headers: bytes, checksum: str) -> None:
+def check_metadata(*, size: int, etag: str, headers: bytes, checksum: str) -> None:
     """Raises InvalidArgument if the metadata of an object or part exceeds its limits."""
     if size < 0:
         raise InvalidArgument("meta.size", "a size is not negative")
@@ -285,7 +287,7 @@ def check_facts(*, size: int, etag: str, headers: bytes, checksum: str) -> None:
         raise InvalidArgument("meta.facts_length", "an etag or checksum is too long")
 
 
-def check_sealing(sealing: bytes, salt: bytes = b"") -> None:
+def check_key_envelope(sealing: bytes, salt: bytes = b"") -> None:
     """Checks the bounds of an object's key envelope."""
     if len(sealing) > SEALING_BYTES_MAX or len(salt) > SALT_BYTES_MAX:
         raise InvalidArgument("meta.sealing_length", "what says how bytes are sealed is too long")

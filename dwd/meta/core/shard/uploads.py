@@ -37,7 +37,7 @@ from dwd.meta.core.shard.commands import (
 )
 from dwd.meta.core.shard.queries import FindCompleted, GetObject
 from dwd.meta.core.shard.rows import CompletedRow
-from dwd.meta.core.shard.state import Shard, check_facts, check_sealing
+from dwd.meta.core.shard.state import Shard, check_key_envelope, check_metadata
 from dwd.meta.core.tx import At
 
 UPLOADS_PER_KEY_MAX = 1_000
@@ -67,8 +67,8 @@ def _require(shard: Shard, bucket: str, key: bytes, upload: str) -> _Upload:
 def create_upload(shard: Shard, command: CreateUpload, at: At) -> Receipt:
     key = command.key.encode()
     shard.admit(command.bucket, key, command.bucket_epoch)
-    check_facts(size=0, etag="", headers=command.headers, checksum=command.checksum)
-    check_sealing(command.sealing)
+    check_metadata(size=0, etag="", headers=command.headers, checksum=command.checksum)
+    check_key_envelope(command.sealing)
     if _UPLOAD_ID.fullmatch(command.upload) is None:
         raise InvalidArgument("meta.upload_id", "an upload id has 32 lower-case hex digits")
     taken = shard.tx.row("SELECT 1 FROM parts WHERE upload = ? LIMIT 1", (command.upload,))
@@ -82,15 +82,15 @@ def create_upload(shard: Shard, command: CreateUpload, at: At) -> Receipt:
         "INSERT INTO uploads VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
         (command.bucket, key, command.upload, at.stamp, at.stamp, command.headers, command.checksum, command.sealing),
     )
-    shard.use(command.bucket, uploads=1)
+    shard.add_usage(command.bucket, uploads=1)
     return Receipt(index=at.index, stamp=at.stamp)
 
 
 def put_part(shard: Shard, command: PutPart, at: At) -> Receipt:
     key = command.key.encode()
     shard.admit(command.bucket, key, command.bucket_epoch)
-    check_facts(size=command.size, etag=command.etag, headers=b"", checksum=command.checksum)
-    check_sealing(b"", command.salt)
+    check_metadata(size=command.size, etag=command.etag, headers=b"", checksum=command.checksum)
+    check_key_envelope(b"", command.salt)
     _check_number(command.number)
     if len(command.blocks) > INLINE_BLOCKS_MAX:
         raise InvalidArgument("meta.object_too_large", f"more than {INLINE_BLOCKS_MAX} blocks must be staged")
@@ -110,7 +110,7 @@ def share_part(shard: Shard, command: SharePart, at: At) -> Receipt:
     """Creates an upload's part from a range of an existing object, by sharing its blocks."""
     key = command.key.encode()
     shard.admit(command.bucket, key, command.bucket_epoch)
-    check_facts(size=command.size, etag=command.etag, headers=b"", checksum="")
+    check_metadata(size=command.size, etag=command.etag, headers=b"", checksum="")
     _check_number(command.number)
     upload = _require(shard, command.bucket, key, command.upload)
     staged = lists.find_or_new(shard, command.staged, command.bucket, key)
@@ -118,7 +118,7 @@ def share_part(shard: Shard, command: SharePart, at: At) -> Receipt:
         raise InvalidArgument("meta.not_shareable", "extents are shared into a new list of an upload without a seal")
     shared = _read_source_extents(shard, command)
 
-    lists.hold_shared(shard, staged, shared, command.size, at)
+    lists.write_shared_list(shard, staged, shared, command.size, at)
     return _replace_part(shard, command, "", at)
 
 
@@ -185,17 +185,17 @@ def complete_upload(shard: Shard, command: CompleteUpload, at: At) -> Receipt:
     size = sum(part[2] for part in chosen)
     if size > OBJECT_BYTES_MAX:
         raise InvalidArgument("objects.too_large", f"an object has at most {OBJECT_BYTES_MAX} bytes", size=size)
-    check_facts(size=size, etag=command.etag, headers=upload.headers, checksum=command.checksum)
-    objects.judge(command.precondition, old)
+    check_metadata(size=size, etag=command.etag, headers=upload.headers, checksum=command.checksum)
+    objects.check_precondition(command.precondition, old)
     imports.check(shard, command, at)
     quotas.check(shard, command.bucket, key, size, old, command.versioning, command.room)
 
     manifest = lists.make_manifest(shard, chosen)
-    part_checksums.note(shard.tx, manifest, [part.checksum for part in command.parts])
+    part_checksums.store_checksums(shard.tx, manifest, [part.checksum for part in command.parts])
     shard.tx.run(
         "DELETE FROM uploads WHERE bucket = ? AND key = ? AND upload = ?", (command.bucket, key, command.upload)
     )
-    shard.use(command.bucket, uploads=-1)
+    shard.add_usage(command.bucket, uploads=-1)
     for unused_list in others:
         drain.queue(shard, drain.DrainKind.LIST, unused_list)
     drain.queue(shard, drain.DrainKind.PARTS, command.upload)
@@ -208,8 +208,8 @@ def complete_upload(shard: Shard, command: CompleteUpload, at: At) -> Receipt:
         manifest=manifest,
         sealing=upload.sealing,
     )
-    name = put.keep(shard, command, new, old, at)
-    completed_uploads.remember(
+    name = put.store_object(shard, command, new, old, at)
+    completed_uploads.record_completion(
         shard,
         CompletedRow(
             upload=command.upload,
@@ -228,7 +228,7 @@ def complete_upload(shard: Shard, command: CompleteUpload, at: At) -> Receipt:
 def _find_retry_receipt(shard: Shard, command: CompleteUpload, old: objects.Present | None, at: At) -> Receipt:
     """Returns the receipt for a retried completion. Raises NotFound if there is no sign of an earlier one."""
     query = FindCompleted(bucket=command.bucket, key=command.key, upload=command.upload)
-    receipt = completed_uploads.answer_again(shard, query, command.etag, at)
+    receipt = completed_uploads.find_retry_receipt(shard, query, command.etag, at)
     if receipt is not None:
         return receipt
     if old is not None and old.etag == command.etag and old.part_count == len(command.parts):
@@ -275,5 +275,5 @@ def _select_parts(
 def abort_upload(shard: Shard, command: AbortUpload, at: At) -> Receipt:
     key = command.key.encode()
     _require(shard, command.bucket, key, command.upload)
-    drain.give_up_upload(shard, command.bucket, key, command.upload)
+    drain.discard_upload(shard, command.bucket, key, command.upload)
     return Receipt(index=at.index, stamp=at.stamp)

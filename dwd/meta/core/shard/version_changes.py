@@ -10,7 +10,7 @@ from typing import assert_never
 
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.ids import stamp_ms
-from dwd.base.versions import CURRENT, LATEST, Lock, LockMode, Versioning, is_displaced
+from dwd.base.versions import CURRENT, LATEST, Lock, LockMode, Versioning, is_hidden_version
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import versions
 from dwd.meta.core.shard.commands import (
@@ -23,7 +23,7 @@ from dwd.meta.core.shard.commands import (
     VersionCommand,
 )
 from dwd.meta.core.shard.replication import local_writes
-from dwd.meta.core.shard.state import Shard, check_facts
+from dwd.meta.core.shard.state import Shard, check_metadata
 from dwd.meta.core.tx import At
 
 
@@ -47,7 +47,7 @@ def delete_versions(shard: Shard, command: DeleteVersions, at: At) -> Receipt:
         raise InvalidArgument("meta.limit", f"at most {BATCH_MAX} versions are deleted at a time")
     for target in command.versions:
         shard.admit(command.bucket, target.key.encode(), command.bucket_epoch)
-        if is_displaced(target.version) or (target.version == CURRENT) == (command.marking is Versioning.OFF):
+        if is_hidden_version(target.version) or (target.version == CURRENT) == (command.marking is Versioning.OFF):
             raise InvalidArgument(
                 "meta.version_name", "a version is deleted by its name, and marked as the current one"
             )
@@ -115,13 +115,13 @@ def _lock_version(shard: Shard, command: LockVersion, at: At) -> Receipt:
 
 def _replace_headers(shard: Shard, command: DescribeObject, at: At) -> Receipt:
     key = command.key.encode()
-    check_facts(size=0, etag="", headers=command.headers, checksum="")
+    check_metadata(size=0, etag="", headers=command.headers, checksum="")
     version = versions.find(shard.tx, command.bucket, key, command.version)
     if version is None or version.marker:
         raise NotFound("objects.no_such_key", "there is no such object to describe")
     if version.content.changed != command.seen:
         raise Conflict("meta.object_changed", "the object changed meanwhile")
-    versions.describe(shard, command.bucket, key, version, command.headers, at)
+    versions.replace_headers(shard, command.bucket, key, version, command.headers, at)
     name = CURRENT if command.version == CURRENT else version.name
     return Receipt(index=at.index, stamp=at.stamp, existed=True, count=name)
 

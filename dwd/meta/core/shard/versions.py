@@ -6,7 +6,7 @@
     drafts     uncommitted writes to strongly consistent buckets, with the same columns
 
 A bucket that was never versioned has rows only in `objects`. The first change of a key after versioning is enabled
-preserves the existing object as the "null" version (`keep_current`).
+preserves the existing object as the "null" version (`preserve_null_version`).
 
 Invariants:
 * a key that has rows in `versions` has one in `objects` exactly when the newest of them is no marker, and both say the
@@ -32,12 +32,12 @@ from dwd.base.versions import (
     Lock,
     LockMode,
     Versioning,
-    is_displaced,
     is_draft,
+    is_hidden_version,
 )
 from dwd.meta.core.shard import objects
 from dwd.meta.core.shard.outbox import recorder
-from dwd.meta.core.shard.outbox.rows import ObjectChange, creation
+from dwd.meta.core.shard.outbox.rows import ObjectChange, make_creation_change
 from dwd.meta.core.shard.replication import local_writes, version_notes
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Reader, Row, Tx, has_table, has_version
@@ -105,7 +105,7 @@ def upgrade(tx: Tx) -> None:
     tx.run("CREATE INDEX versions_changed ON versions (changed)")
 
 
-def add_displaced(tx: Tx) -> None:
+def create_conflict_tables(tx: Tx) -> None:
     """Creates the tables of conflict records and drafts. Their `stamp` column is the version ID."""
     if has_table(tx, "objects"):
         tx.run(_TABLE.replace("TABLE versions", "TABLE displaced"))
@@ -114,19 +114,19 @@ def add_displaced(tx: Tx) -> None:
 
 def table_of(name: int) -> LiteralString:
     """Returns the table that stores the version with this ID."""
-    if not is_displaced(name):
+    if not is_hidden_version(name):
         return "versions"
     return "drafts" if is_draft(name) else "displaced"
 
 
-def are_kept(reader: Reader) -> bool:
+def supports_versioning(reader: Reader) -> bool:
     """Returns whether the shard's active version supports object versioning."""
     return has_version(reader, VERSION)
 
 
 def check(shard: Shard, versioning: Versioning, lock: Lock = UNLOCKED) -> None:
     """Validates the versioning mode and lock of a write. Raises Conflict or InvalidArgument."""
-    if versioning is not Versioning.OFF and not are_kept(shard.tx):
+    if versioning is not Versioning.OFF and not supports_versioning(shard.tx):
         raise Conflict("meta.version_needed", f"versions of objects need version {VERSION} of their shard")
     if lock != UNLOCKED and versioning is not Versioning.ENABLED:
         raise InvalidArgument("meta.lock", "only a bucket that keeps versions locks them")
@@ -146,12 +146,12 @@ def write(
     lock: Lock = UNLOCKED,
 ) -> int:
     """Writes `new` as the latest version and returns its ID. `old` is the current object. Call `check` first."""
-    at = local_writes.dotted(shard, bucket, at)
+    at = local_writes.make_version_time(shard, bucket, at)
     name = at.stamp if versioning is Versioning.ENABLED else NULL_VERSION
-    local_writes.written(shard, bucket, key, name, at, size=new.size, etag=new.etag)
+    local_writes.record_write(shard, bucket, key, name, at, size=new.size, etag=new.etag)
     if shard.outbox.watches(bucket):
         version = CURRENT if versioning is Versioning.OFF else name
-        shard.outbox.add(bucket, key, creation(version, new.size, new.etag, new.part_count))
+        shard.outbox.add(bucket, key, make_creation_change(version, new.size, new.etag, new.part_count))
     if versioning is Versioning.OFF:
         objects.write(shard, bucket, key, new, old, at)
         return CURRENT
@@ -159,7 +159,7 @@ def write(
     shard.history.touch(bucket, key, name)
     objects.put_row(shard, bucket, key, new, at)
     _copy_to_versions(shard, bucket, key, is_null=versioning is Versioning.SUSPENDED, lock=lock)
-    shard.use(bucket, objects=1, size=new.size)
+    shard.add_usage(bucket, objects=1, size=new.size)
     return name
 
 
@@ -168,10 +168,10 @@ def write_marker(
 ) -> int:
     """Writes a delete marker as the latest version and returns its ID. `old` is the current object."""
     _prepare_for_new_version(shard, bucket, key, old, at, versioning)
-    at, is_null = local_writes.dotted(shard, bucket, at), versioning is Versioning.SUSPENDED
+    at, is_null = local_writes.make_version_time(shard, bucket, at), versioning is Versioning.SUSPENDED
     name = NULL_VERSION if is_null else at.stamp
     shard.history.touch(bucket, key, name)
-    local_writes.written(shard, bucket, key, name, at)
+    local_writes.record_write(shard, bucket, key, name, at)
     if shard.outbox.watches(bucket):
         shard.outbox.add(bucket, key, ObjectChange(Event.MARKED, name))
     shard.tx.run(
@@ -179,7 +179,7 @@ def write_marker(
         (bucket, key, at.stamp, int(is_null), at.index),
     )
     objects.remove_row(shard, bucket, key, at)
-    shard.use(bucket, objects=1)
+    shard.add_usage(bucket, objects=1)
     return name
 
 
@@ -193,7 +193,7 @@ def find(reader: Reader, bucket: str, key: bytes, version: int) -> Version | Non
 
 def select(reader: Reader, columns: LiteralString, bucket: str, key: bytes, version: int) -> Row | None:
     """Returns the given columns of a version's row in `versions`, `displaced` or `drafts`."""
-    if version == CURRENT or not are_kept(reader):
+    if version == CURRENT or not supports_versioning(reader):
         return None
     statement = f"SELECT {columns} FROM {table_of(version)} WHERE bucket = ? AND key = ?"
     if version == LATEST:
@@ -209,7 +209,7 @@ def is_current(reader: Reader, bucket: str, key: bytes, version: int) -> bool:
         return True
     if version not in {LATEST, NULL_VERSION}:
         return False
-    return not are_kept(reader) or reader.row(f"SELECT 1 {_OF_KEY} LIMIT 1", (bucket, key)) is None
+    return not supports_versioning(reader) or reader.row(f"SELECT 1 {_OF_KEY} LIMIT 1", (bucket, key)) is None
 
 
 def has_older(reader: Reader, bucket: str, key: bytes, found: Version) -> bool:
@@ -223,13 +223,13 @@ def delete(shard: Shard, bucket: str, key: bytes, found: Version, at: At) -> Non
         objects.remove(shard, bucket, key, found.content, at)
         return
     _drop(shard, bucket, key, found, at)
-    local_writes.deleted(shard, bucket, key, found.name, at)
+    local_writes.record_deletion(shard, bucket, key, found.name, at)
     if shard.outbox.watches(bucket):
         shard.outbox.add(bucket, key, ObjectChange(Event.DELETED, found.name))
-    show_latest(shard, bucket, key, at)
+    sync_current_row(shard, bucket, key, at)
 
 
-def show_latest(shard: Shard, bucket: str, key: bytes, at: At) -> None:
+def sync_current_row(shard: Shard, bucket: str, key: bytes, at: At) -> None:
     """Updates `objects` to match the key's newest row in `versions`, after versions were added or deleted."""
     newest = shard.tx.row(f"SELECT stamp, marker, changed {_OF_KEY} ORDER BY stamp DESC LIMIT 1", (bucket, key))
     shown = _find_current(shard.tx, bucket, key)
@@ -244,9 +244,9 @@ def show_latest(shard: Shard, bucket: str, key: bytes, at: At) -> None:
         )
 
 
-def keep_current(shard: Shard, bucket: str, key: bytes) -> None:
+def preserve_null_version(shard: Shard, bucket: str, key: bytes) -> None:
     """Preserves an object from before versioning was enabled as the key's "null" version."""
-    shard.close_behind(bucket)
+    shard.fence_stale_writers(bucket)
     if shard.tx.row(f"SELECT 1 {_OF_KEY} LIMIT 1", (bucket, key)) is None:
         _copy_to_versions(shard, bucket, key, is_null=True)
         if shard.tx.changed():
@@ -261,19 +261,19 @@ def lock(shard: Shard, bucket: str, key: bytes, found: Version, wanted: Lock, at
     set_lock(shard, bucket, key, found, wanted, at)
     before, after = (found.content.headers, found.lock), (found.content.headers, wanted)
     repeated = version_notes.OF_LOCKS if wanted == found.lock else ()
-    local_writes.edited(shard, bucket, key, found.name, at, before=before, after=after, repeated=repeated)
+    local_writes.record_edit(shard, bucket, key, found.name, at, before=before, after=after, repeated=repeated)
 
 
-def describe(shard: Shard, bucket: str, key: bytes, found: Version, headers: bytes, at: At) -> None:
+def replace_headers(shard: Shard, bucket: str, key: bytes, found: Version, headers: bytes, at: At) -> None:
     """Replaces a version's headers and records the change for replication."""
     set_headers(shard, bucket, key, found, headers, at)
     before, after = (found.content.headers, found.lock), (headers, found.lock)
-    local_writes.edited(shard, bucket, key, found.name, at, before=before, after=after)
+    local_writes.record_edit(shard, bucket, key, found.name, at, before=before, after=after)
 
 
 def set_lock(shard: Shard, bucket: str, key: bytes, found: Version, wanted: Lock, at: At) -> None:
     """Updates the lock in the version's row."""
-    keep_current(shard, bucket, key)
+    preserve_null_version(shard, bucket, key)
     shard.history.touch(bucket, key, found.name)
     shard.tx.run(
         "UPDATE versions SET lock_mode = ?, lock_until = ?, held = ?, changed = ?"
@@ -286,7 +286,9 @@ def set_headers(shard: Shard, bucket: str, key: bytes, found: Version, headers: 
     """Updates a version's headers in both `versions` and `objects`."""
     if shard.outbox.watches(bucket):
         old, version = found.content, found.name if found.stored else CURRENT
-        for edit in recorder.changes(old.headers, headers, at.origin, version=version, size=old.size, etag=old.etag):
+        for edit in recorder.list_header_events(
+            old.headers, headers, at.origin, version=version, size=old.size, etag=old.etag
+        ):
             shard.outbox.add(bucket, key, edit)
     shard.history.touch(bucket, key, found.name)
     change = "SET headers = ?, changed = ? WHERE bucket = ? AND key = ?"
@@ -300,9 +302,9 @@ def _prepare_for_new_version(
     shard: Shard, bucket: str, key: bytes, old: objects.Present | None, at: At, versioning: Versioning
 ) -> None:
     """Preserves the current object. If versioning is suspended, drops the "null" version that will be replaced."""
-    shard.close_behind(bucket)
+    shard.fence_stale_writers(bucket)
     if old is not None:
-        keep_current(shard, bucket, key)
+        preserve_null_version(shard, bucket, key)
     if versioning is Versioning.SUSPENDED:
         replaced = select(shard.tx, _VERSION_COLUMNS, bucket, key, NULL_VERSION)
         if replaced is not None:
@@ -319,7 +321,7 @@ def _copy_to_versions(shard: Shard, bucket: str, key: bytes, *, is_null: bool, l
 
 def _drop(shard: Shard, bucket: str, key: bytes, version: Version, at: At) -> None:
     shard.tx.run(f"DELETE {_OF_KEY} AND stamp = ?", (bucket, key, version.stamp))
-    shard.use(bucket, objects=-1, size=-version.content.size)
+    shard.add_usage(bucket, objects=-1, size=-version.content.size)
     objects.release(shard, bucket, key, version.name, version.content, at)
 
 
@@ -329,7 +331,7 @@ def _parse_version(row: Row) -> Version:
         is_null=bool(row[1]),
         marker=bool(row[2]),
         lock=Lock(mode=LockMode(row[3]), until_unix_ms=row[4], hold=bool(row[5])),
-        content=objects.present(row[6:]),
+        content=objects.decode_present(row[6:]),
     )
 
 
@@ -337,4 +339,4 @@ def _find_current(reader: Reader, bucket: str, key: bytes) -> Version | None:
     row = reader.row(_CURRENT, (bucket, key))
     if row is None:
         return None
-    return Version(stamp=row[-1], is_null=True, marker=False, content=objects.present(row), stored=False)
+    return Version(stamp=row[-1], is_null=True, marker=False, content=objects.decode_present(row), stored=False)

@@ -19,7 +19,7 @@ TURNS_MAX = 8
 """Nodes that rank lower than this share the last turn."""
 
 
-def leasable(row: JobRow, node: NodeId, now_ms: int, up: Collection[NodeId]) -> bool:
+def can_lease(row: JobRow, node: NodeId, now_ms: int, up: Collection[NodeId]) -> bool:
     """Returns whether the node would be granted the lease, according to the local replica."""
     free = row.runner in {0, node} or row.lease_until < now_ms or row.runner not in up
     return row.state in LEASABLE and free

@@ -66,7 +66,7 @@ class Hints:
         """The nodes whose hint the control group has committed at some point."""
         self._leads: dict[NodeId, tuple[str, ...]] = {}
 
-    def follow(self, committed: Mapping[NodeId, str]) -> None:
+    def set_committed(self, committed: Mapping[NodeId, str]) -> None:
         """Sets the committed addresses. Until the control group is available, pass the last known ones."""
         self._committed = dict(committed)
         for node, hint in list(self._hints.items()):
@@ -94,9 +94,9 @@ class Hints:
             self._confirmed.discard(node)
         return before != hint.address
 
-    def suspect(self, node: NodeId, address: str) -> None:
+    def add_reported_address(self, node: NodeId, address: str) -> None:
         """Records a third party's report that `node` is at `address`, to be tried next."""
-        if node == self._own or node not in self._committed or address in self.places(node):
+        if node == self._own or node not in self._committed or address in self.list_addresses(node):
             return
         self._leads[node] = (address, *self._leads.get(node, ()))[:LEADS_MAX]
 
@@ -113,28 +113,28 @@ class Hints:
         hint = self._hints.get(node)
         return self._committed.get(node) if hint is None else hint.address
 
-    def places(self, node: NodeId) -> tuple[str, ...]:
+    def list_addresses(self, node: NodeId) -> tuple[str, ...]:
         """Returns all possible addresses of the node, the likeliest first."""
         addresses = (self.address(node), self._committed.get(node), *self._leads.get(node, ()))
         return tuple(dict.fromkeys(address for address in addresses if address is not None))
 
-    def disputed(self) -> tuple[NodeId, ...]:
+    def list_ambiguous_nodes(self) -> tuple[NodeId, ...]:
         """Returns the nodes that have more than one possible address."""
-        return tuple(node for node in self.nodes() if len(self.places(node)) > 1)
+        return tuple(node for node in self.nodes() if len(self.list_addresses(node)) > 1)
 
-    def committed(self, node: NodeId) -> str | None:
+    def get_committed_address(self, node: NodeId) -> str | None:
         return self._committed.get(node)
 
-    def heard(self) -> tuple[Hint, ...]:
+    def list_hints(self) -> tuple[Hint, ...]:
         """Returns all hints for gossiping, sorted by node."""
         return tuple(self._hints[node] for node in sorted(self._hints))
 
     def uncommitted(self) -> tuple[Hint, ...]:
         """Returns the hints that differ from the committed addresses. They must survive a restart."""
-        return tuple(hint for hint in self.heard() if self._committed.get(hint.node) != hint.address)
+        return tuple(hint for hint in self.list_hints() if self._committed.get(hint.node) != hint.address)
 
 
-def next_own(previous: Hint | None, node: NodeId, address: str, now_unix_ms: int) -> Hint:
+def build_own_hint(previous: Hint | None, node: NodeId, address: str, now_unix_ms: int) -> Hint:
     """Returns the hint that this node announces from now on.
 
     A new address gets a higher incarnation. That holds if the clock went back or the previous hint was lost, but not if
@@ -146,7 +146,7 @@ def next_own(previous: Hint | None, node: NodeId, address: str, now_unix_ms: int
     return Hint(node=node, address=address, incarnation=_clamp_incarnation(max(last_incarnation + 1, now_unix_ms)))
 
 
-def outbid(own: Hint, heard: Hint) -> Hint:
+def supersede_hint(own: Hint, heard: Hint) -> Hint:
     """Returns this node's hint, with a higher incarnation if others have a conflicting one."""
     ahead = heard.incarnation - own.incarnation
     if heard.node != own.node or heard.address == own.address or not 0 <= ahead <= OUTBID_MAX:
@@ -166,15 +166,15 @@ class Candidate:
     node: NodeId | None
 
 
-def places(hints: Hints, nodes: Iterable[NodeId], seeds: Sequence[str]) -> tuple[Candidate, ...]:
+def list_address_candidates(hints: Hints, nodes: Iterable[NodeId], seeds: Sequence[str]) -> tuple[Candidate, ...]:
     """Returns every address where one of `nodes` may be, then the seeds that are not among them."""
-    candidates = [Candidate(address=address, node=node) for node in nodes for address in hints.places(node)]
+    candidates = [Candidate(address=address, node=node) for node in nodes for address in hints.list_addresses(node)]
     taken = {candidate.address for candidate in candidates}
     candidates += [Candidate(address=seed, node=None) for seed in dict.fromkeys(seeds) if seed not in taken]
     return tuple(candidates)
 
 
-def turn(found: Sequence[Candidate], number: int) -> tuple[Candidate, ...]:
+def select_round_candidates(found: Sequence[Candidate], number: int) -> tuple[Candidate, ...]:
     """Returns the addresses for round `number`: all if they are few, or else the next ASKED_MAX."""
     if len(found) <= ASKED_MAX:
         return tuple(found)

@@ -63,7 +63,7 @@ class GrpcGossip:
     @asynccontextmanager
     async def _open(self, node: NodeId | None, address: str) -> AsyncIterator[grpc.aio.Channel]:
         """Yields the cached channel if it leads to `address`, or else a temporary one."""
-        if node is not None and self._channels.leads_to(node) == address:
+        if node is not None and self._channels.find_address(node) == address:
             yield self._channels.to(node)
             return
         async with self._channels.once(address, node) as channel:
@@ -82,7 +82,7 @@ class _Servicer(wire.AddressesServicer):
         if caller is None:
             raise PermissionDenied("addresses.nodes_only", "only cluster nodes can announce their addresses")
         self._admit(caller)
-        gossip = self._table.told(_validate_hint(caller, request.address, request.incarnation))
+        gossip = self._table.handle_announcement(_validate_hint(caller, request.address, request.incarnation))
         reply = pb.TellReply(node=self._table.node)
         if gossip.answered is not None:
             reply.address, reply.incarnation = gossip.answered.address, gossip.answered.incarnation

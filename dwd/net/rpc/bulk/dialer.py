@@ -16,7 +16,7 @@ from dwd.base.errors import Busy, DwError, Unavailable, VersionRefused
 from dwd.base.ids import NodeId, hex_id
 from dwd.net.pki.peers import node_server_name
 from dwd.net.rpc.bulk import handshake
-from dwd.net.rpc.bulk.tickets import HAS_PARTS, OFFER, PART, BulkMode, lanes_max
+from dwd.net.rpc.bulk.tickets import HAS_PARTS, OFFER, PART, BulkMode, get_bulk_socket_limit
 from dwd.net.rpc.channels import TUNNEL, ChannelKind, Channels
 from dwd.net.rpc.exchange.carrier import Opened
 from dwd.net.rpc.exchange.core.batches import Scattered
@@ -97,7 +97,7 @@ class BulkDialer:
     async def _request_socket(self, node: NodeId, part: int, lane: str, ending: ExitStack) -> _BulkSocket | None:
         if (
             self._mode is BulkMode.OFF
-            or len(self._calls) >= lanes_max()
+            or len(self._calls) >= get_bulk_socket_limit()
             or self._channels.address(node).startswith(TUNNEL)
         ):
             return None
@@ -135,7 +135,7 @@ class BulkDialer:
         return _BulkSocket(carrier, GrpcStream(call))
 
     def _resolve_bulk_address(self, node: NodeId, port: int) -> tuple[str, int]:
-        address = self._channels.leads_to(node)
+        address = self._channels.find_address(node)
         if address is None:
             raise Unavailable("bulk.no_address", "the node's address is no longer known")
         return address.rpartition(":")[0].strip("[]"), port

@@ -47,7 +47,7 @@ async def connect(
         await loop.sock_connect(connection, address)
         await loop.sock_sendall(connection, SHOWN.pack(TICKET_BYTES, ticket))
         if credential is None:
-            carrier = await SocketCarrier.over(connection)
+            carrier = await SocketCarrier.from_socket(connection)
         else:
             carrier = SocketCarrier()
             await tls_transport.connect(carrier, connection, _client_context(credential), name)
@@ -76,7 +76,7 @@ async def accept(
         sock = cleanup.enter_context(socket.socket(fileno=connection.detach()))
         sock.setblocking(False)
         if credential is None:
-            carrier = await SocketCarrier.over(sock)
+            carrier = await SocketCarrier.from_socket(sock)
         else:
             carrier, context = SocketCarrier(), _server_context(credential)
             await tls_transport.accept(carrier, sock, context, ssl_handshake_timeout=TICKET_SECONDS)

@@ -18,10 +18,10 @@ import structlog
 from dwd.base.errors import DwError, Unavailable
 from dwd.net.pki.credentials import Credential
 from dwd.net.rpc.bulk import handshake
-from dwd.net.rpc.bulk.tickets import OFFER, TICKET_SECONDS, BulkMode, Tickets, lanes_max
+from dwd.net.rpc.bulk.tickets import OFFER, TICKET_SECONDS, BulkMode, Tickets, get_bulk_socket_limit
 from dwd.net.rpc.exchange.carrier import Carrier
 from dwd.net.rpc.guard import certificate_of
-from dwd.net.rpc.server import cannot_listen
+from dwd.net.rpc.server import diagnose_listen_failure
 from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import Tasks
 
@@ -42,12 +42,12 @@ class BulkListener:
         """Without a credential it uses no TLS. Raises InvalidArgument (cannot listen) and Unavailable (port taken)."""
         self.mode = BulkMode.CLEAR if credential is None else BulkMode.TLS
         self.credential = credential
-        self._tickets = Tickets(lanes_max())
+        self._tickets = Tickets(get_bulk_socket_limit())
         try:
             family, *_, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0]
             self._socket = socket.create_server(address, family=family, dualstack_ipv6=host == "::")
         except OSError as error:
-            raise cannot_listen(f"{host}:{port}") from error
+            raise diagnose_listen_failure(f"{host}:{port}") from error
         self._socket.setblocking(False)
         self.port: int = self._socket.getsockname()[1]
         self._tasks = Tasks("rpc.bulk", _log_failure)

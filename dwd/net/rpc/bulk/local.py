@@ -10,7 +10,7 @@ from dwd.base.errors import Unavailable
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 
 
-async def local_stream(pass_on: Callable[[socket.socket], object], ending: ExitStack) -> SocketCarrier:
+async def open_local_stream(pass_on: Callable[[socket.socket], object], ending: ExitStack) -> SocketCarrier:
     """Returns one end of a socket pair, after `pass_on` has sent a copy of the other. Raises Unavailable."""
     try:
         with ExitStack() as cleanup:
@@ -20,6 +20,6 @@ async def local_stream(pass_on: Callable[[socket.socket], object], ending: ExitS
             _ = cleanup.pop_all()
     except OSError as error:
         raise Unavailable("gateway.no_stream", f"cannot open a stream within this node: {error.strerror}") from error
-    carrier = await SocketCarrier.over(near)
+    carrier = await SocketCarrier.from_socket(near)
     ending.callback(carrier.cut)
     return carrier

@@ -17,7 +17,7 @@ from enum import StrEnum
 from dwd.base.errors import Busy, PermissionDenied
 
 LANES_MIN, LANES_MAX = 128, 1_024
-"""The bounds of `lanes_max`. Each bulk socket has a descriptor, and buffers of at most 600 KiB."""
+"""The bounds of `get_bulk_socket_limit`. Each bulk socket has a descriptor, and buffers of at most 600 KiB."""
 TICKET_BYTES = 32
 TICKET_SECONDS = 5.0
 """How long a ticket is good."""
@@ -29,7 +29,7 @@ OFFER = struct.Struct(f">H{TICKET_BYTES}s")
 SHOWN = struct.Struct(f">I{TICKET_BYTES}s")
 
 
-def lanes_max(descriptors: int = 0) -> int:
+def get_bulk_socket_limit(descriptors: int = 0) -> int:
     """Returns how many bulk sockets a process may open. It may serve the same number.
 
     `descriptors` is the file descriptor limit, by default the current one.

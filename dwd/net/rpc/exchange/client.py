@@ -157,7 +157,7 @@ class RpcClient(Generic[Q, A, T, Message]):
     def _deliver(self, message: Message) -> None:
         core, heard, self._silent_polls, self.has_answered = self._core, self._heard, 0, True
         for correlation, answer, size in self._codec.split(message):
-            pending = core.answered(correlation, size)
+            pending = core.match_response(correlation, size)
             if heard is not None:
                 heard(pending)
             if pending is not None and not pending.waiter.done():

@@ -56,7 +56,7 @@ class Links(Generic[AskerT]):
         _ = self._tasks.spawn(client.run(self._tasks), name=f"stream {node:016x}")
         return client
 
-    def known(self) -> list[tuple[NodeId, AskerT]]:
+    def list_streams(self) -> list[tuple[NodeId, AskerT]]:
         """Returns the current streams with their nodes."""
         return [(node, client) for (node, _), (client, _) in self._links.items()]
 
@@ -71,7 +71,7 @@ class Links(Generic[AskerT]):
     def _report_unresponsive(self) -> None:
         """Reports unresponsive nodes, and reschedules itself while requests are pending."""
         has_pending = False
-        for node, client in self.known():
+        for node, client in self.list_streams():
             silent_polls = client.look()
             has_pending |= silent_polls > 0
             if silent_polls >= (SILENT_LOOKS if client.has_answered or node in self._reopened else FIRST_LOOKS):

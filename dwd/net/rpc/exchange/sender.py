@@ -79,7 +79,7 @@ class OneWaySender(Generic[P, Message]):
         self._wake.set()
         return True
 
-    def urge(self) -> None:
+    def force_send(self) -> None:
         """Sends a message even if the queue is empty."""
         self._send_forced = True
         self._wake.set()
@@ -157,7 +157,7 @@ class OneWaySender(Generic[P, Message]):
         self._send_forced = False
         items: list[P] = []
         before = outbox.bytes
-        queue = outbox.turn()
+        queue = outbox.choose_queue()
         while queue and before - outbox.bytes < self._limits.bundle_bytes:
             items.append(outbox.pop(queue))
         return self._join(items)

@@ -43,7 +43,7 @@ class Rules(Protocol[R_contra, A]):
 
 class ServerStream(Generic[R, A, Message]):
     """Serves one stream. `handler(calls, stream)` receives the requests that may start, in order. It answers each once,
-    now or later, by `answer`, `fail` or `carry_out`. If it returns an awaitable, reading waits for that,
+    now or later, by `answer`, `fail` or `respond_in_task`. If it returns an awaitable, reading waits for that,
     which gives back-pressure. `pause` returns the seconds for which responses are batched after a message.
     """
 
@@ -105,7 +105,7 @@ class ServerStream(Generic[R, A, Message]):
         """Responds to the request with an error."""
         self.answer(call, self._rules.refusal(call.request, error))
 
-    def carry_out(self, call: Call[R], work: Callable[[], Awaitable[A]]) -> None:
+    def respond_in_task(self, call: Call[R], work: Callable[[], Awaitable[A]]) -> None:
         """Runs `work` in a new task, and responds with its result or its error."""
         if self._tasks is None:
             return
@@ -151,7 +151,7 @@ class ServerStream(Generic[R, A, Message]):
                 held_up = self._handler(calls, self)
                 if held_up is not None:
                     await held_up
-            if core.listening:
+            if core.can_read:
                 return
             if not calls:
                 self._room = self._loop.create_future()

@@ -51,7 +51,7 @@ class SocketCarrier(asyncio.BufferedProtocol):
         self._loop = asyncio.get_running_loop()
 
     @classmethod
-    async def over(cls, connected: socket.socket) -> SocketCarrier:
+    async def from_socket(cls, connected: socket.socket) -> SocketCarrier:
         """Creates a carrier that takes ownership of a connected socket. `cut` closes the socket."""
         _, carrier = await asyncio.get_running_loop().connect_accepted_socket(cls, connected)
         return carrier

@@ -15,7 +15,7 @@ from dwd.net.rpc.channels import Directory
 from dwd.net.rpc.exchange.grpc_carriers import GrpcServed
 from dwd.net.rpc.guard import peer_of
 from dwd.net.rpc.options import HANDSHAKE_MS
-from dwd.net.rpc.routes.tunnel import CallPipe, join, over_tcp
+from dwd.net.rpc.routes.tunnel import CallPipe, open_tcp_pipe, splice_pipes
 from dwd.net.rpc.server import RpcServer
 from dwd.pb.rpc.v1 import routes_pb2 as pb
 from dwd.pb.rpc.v1 import routes_pb2_grpc as wire
@@ -47,5 +47,5 @@ class RoutingService(wire.RoutingServicer):
             raise DeadlineExceeded("rpc.deadline", "the caller did not specify a target node in time") from None
         if first is None or not first.node:
             raise InvalidArgument("rpc.tunnel_malformed", "the first message must specify the target node")
-        async with over_tcp(self._directory.address(NodeId(first.node))) as far:
-            await join(CallPipe(call), far)
+        async with open_tcp_pipe(self._directory.address(NodeId(first.node))) as far:
+            await splice_pipes(CallPipe(call), far)

@@ -29,7 +29,7 @@ from dwd.base.units import KIB
 from dwd.net.pki.credentials import Credential
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import ChannelKind, Channels, Directory
-from dwd.net.rpc.routes.tunnel import Tunnel, log_failure, over_tcp, through
+from dwd.net.rpc.routes.tunnel import Tunnel, log_failure, open_relayed_pipe, open_tcp_pipe
 from dwd.pb.rpc.v1 import routes_pb2 as pb
 from dwd.pb.rpc.v1 import routes_pb2_grpc as wire
 from dwd.runtime.tasks import Tasks
@@ -111,7 +111,7 @@ class Routes:
         self._peers: dict[NodeId, _Peer] = {}
         self._watchers: list[Callable[[], None]] = []
         self._tasks = Tasks("rpc.routes", log_failure)
-        self.channels = Channels(credential, self, on_silence=self.suspect)
+        self.channels = Channels(credential, self, on_silence=self.schedule_probe)
         self.is_overloaded: Callable[[NodeId], bool] = lambda _: False
         self.on_unreachable: Callable[[NodeId], object] | None = None
         """Called once per outage, when neither a new connection nor the open one reaches a node."""
@@ -134,9 +134,9 @@ class Routes:
         self._watchers.append(changed)
         return lambda: self._watchers.remove(changed)
 
-    def suspect(self, node: NodeId, suddenly: bool, *, tells: bool = True) -> None:
+    def schedule_probe(self, node: NodeId, suddenly: bool, *, tells: bool = True) -> None:
         """Schedules a test of the route to a node. `suddenly` shortens the backoff since the last test."""
-        if node != self._own and self.channels.leads_to(node) is not None:
+        if node != self._own and self.channels.find_address(node) is not None:
             peer = self._ensure_watched(node)
             peer.is_suspected, peer.is_urgent, peer.tells = True, peer.is_urgent or suddenly, peer.tells or tells
             peer.woken.set()
@@ -164,7 +164,7 @@ class Routes:
         return peer
 
     async def _watch(self, node: NodeId, peer: _Peer) -> None:
-        while self.channels.leads_to(node) is not None:
+        while self.channels.find_address(node) is not None:
             peer.woken.clear()
             pause = backoff.exponential(peer.failures, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX)
             left = peer.tested_at + (HEAD_START_SECONDS if peer.is_urgent else pause) - self._clock.monotonic()
@@ -188,7 +188,7 @@ class Routes:
         """Tests the direct route for as long as that tunnel is in use, and then closes it."""
         successes = 0
         try:
-            while peer.tunnel is tunnel and successes < RETURN_TESTS and self.channels.leads_to(node) is not None:
+            while peer.tunnel is tunnel and successes < RETURN_TESTS and self.channels.find_address(node) is not None:
                 await asyncio.sleep(RETURN_SECONDS)
                 successes = successes + 1 if await self._probe_route(node, DIRECT) else 0
             if peer.tunnel is tunnel:
@@ -301,9 +301,9 @@ class Routes:
 
     def _tunnel(self, node: NodeId, route: Route) -> Tunnel | None:
         if (via := route.via) is not None:
-            return Tunnel(lambda: through(self.channels, via, node))
+            return Tunnel(lambda: open_relayed_pipe(self.channels, via, node))
         if route.small_packets:
-            return Tunnel(lambda: over_tcp(self._direct.address(node), small_packets=True))
+            return Tunnel(lambda: open_tcp_pipe(self._direct.address(node), small_packets=True))
         return None
 
     def _switch_route(self, node: NodeId, peer: _Peer, route: Route, *, leave_seconds: float = 0) -> None:

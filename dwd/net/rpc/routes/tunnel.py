@@ -88,7 +88,7 @@ class Tunnel:
     async def _forward(self, connection: socket.socket) -> None:
         with suppress(OSError, DwError):
             async with self._dial() as far:
-                await join(SocketPipe(connection), far)
+                await splice_pipes(SocketPipe(connection), far)
 
 
 class SocketPipe:
@@ -120,7 +120,7 @@ class CallPipe:
 
 
 @asynccontextmanager
-async def over_tcp(address: str, *, small_packets: bool = False) -> AsyncIterator[Pipe]:
+async def open_tcp_pipe(address: str, *, small_packets: bool = False) -> AsyncIterator[Pipe]:
     """Connects to `host:port`. `small_packets` lowers the TCP MSS, which limits both directions.
 
     Raises Unavailable.
@@ -135,7 +135,7 @@ async def over_tcp(address: str, *, small_packets: bool = False) -> AsyncIterato
 
 
 @asynccontextmanager
-async def through(channels: Channels, via: NodeId, node: NodeId) -> AsyncIterator[Pipe]:
+async def open_relayed_pipe(channels: Channels, via: NodeId, node: NodeId) -> AsyncIterator[Pipe]:
     """Connects to `node` by way of `via`, on a connection of its own: a heartbeat must not wait behind megabytes."""
     async with channels.once(channels.address(via), via) as channel:
         call: Any = wire.RoutingStub(channel).Tunnel()
@@ -147,7 +147,7 @@ async def through(channels: Channels, via: NodeId, node: NodeId) -> AsyncIterato
             stream.cut()
 
 
-async def join(one: Pipe, other: Pipe) -> None:
+async def splice_pipes(one: Pipe, other: Pipe) -> None:
     """Copies data both ways until either pipe ends. Only one read is buffered each way, which gives backpressure."""
 
     async def copy(source: Pipe, target: Pipe) -> None:

@@ -32,7 +32,7 @@ class CheckedRequests:
     async def _admit(self, call: IpcCall) -> bytes:
         self._open[call.subject] = request = decode_request(call.payload)
         self._abort_oldest(OPEN_MAX)
-        await self._middleware.screen(request)
+        await self._middleware.check_before_auth(request)
         await self._middleware.admit(request)
         return b""
 

@@ -69,8 +69,8 @@ class Child(ChildProcess):
             report = WorkerReport.model_validate_json(answer)
             self._metrics.absorb(report.metrics)
             recent_lines.absorb(report.log)
-            BUCKETS.review(self._clock.monotonic())
-            self._handler.take(report)
+            BUCKETS.rerank_if_due(self._clock.monotonic())
+            self._handler.apply_report(report)
             self.active, self.leaving = report.active, report.leaving
             if not report.more:
                 self._is_idle = report.is_idle

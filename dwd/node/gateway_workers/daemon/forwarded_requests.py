@@ -100,7 +100,7 @@ class _Request:
         """Executes the request. Returns once the worker has taken the last step, or has stalled for STALL_SECONDS."""
         last: bytes | Exception = bytes([Step.END])
         try:
-            with tracing.recording(server.clock, "daemon.carry_out", wanted=passed.traced) as recording:
+            with tracing.record_for_caller(server.clock, "daemon.carry_out", wanted=passed.traced) as recording:
                 reply = await server.carry_out(passed.target, passed.headers, self, passed.record)
             head = encode_head(reply, passed.record, recording.encode() if recording else b"")
             if reply.stream is None:

@@ -33,7 +33,7 @@ from dwd.runtime.tasks import Tasks
 
 
 class WorkerPool:
-    """A node's gateway workers. They run only inside `serving`."""
+    """A node's gateway workers. They run only inside `run_workers`."""
 
     def __init__(self, node_context: NodeContext, metadata: Metadata) -> None:
         self._context, self._metadata = node_context, metadata
@@ -48,7 +48,7 @@ class WorkerPool:
         return "gateway workers are starting" if starting or not self._workers else ""
 
     @asynccontextmanager
-    async def serving(
+    async def run_workers(
         self, server: S3Server, sockets: list[socket.socket], handler: WorkerRpcHandler
     ) -> AsyncIterator[None]:
         """Starts the server and the workers, and drains the workers on exit. Each worker gets its own sockets."""
@@ -58,7 +58,7 @@ class WorkerPool:
         def on_worker_change() -> None:
             if not stopping:
                 for worker, own in self._workers.items():
-                    (listener.give_back if worker.state is GatewayWorkerState.SERVING else listener.take)(own)
+                    (listener.remove_sockets if worker.state is GatewayWorkerState.SERVING else listener.take)(own)
                 server.keeps_connections = any(
                     worker.state is not GatewayWorkerState.SERVING for worker in self._workers
                 )
@@ -84,13 +84,13 @@ class WorkerPool:
                 self._workers[worker], worker.on_crash = own, self._note_crash
                 stack.callback(self._metadata.client.view.watch(worker.wake, frozenset({Part.TOPOLOGY})))
                 stack.callback(handler.watch_routes(worker.wake))
-                stack.callback(increments.before_export(worker.gather))
+                stack.callback(increments.register_gatherer(worker.collect_report))
             runs = [tasks.spawn(worker.run(), name="seat") for worker in self._workers]
             try:
                 yield
             finally:
                 stopping = True
-                listener.give_back(sockets)
+                listener.remove_sockets(sockets)
                 for worker, own in self._workers.items():
                     worker.stop()
                     while own:
@@ -105,12 +105,12 @@ class WorkerPool:
         stack.callback(counters.close)
 
         def post(parts: frozenset[Part]) -> None:
-            counters.post(parts, databases.live_number(CONTROL_GROUP))
+            counters.increment(parts, databases.generation_number(CONTROL_GROUP))
 
         databases.on_changed(post)
         post(frozenset(Part))
         suspects = self._context.middleware.suspects
-        suspects.on_change = lambda: counters.post_suspects(suspects.generation)
+        suspects.on_change = lambda: counters.set_suspects_generation(suspects.generation)
         suspects.on_change()
         return counters
 

@@ -71,9 +71,11 @@ class WorkerRpcHandler:
         return DaemonState(
             credential=network.certificate.identity.credential,
             addresses={
-                node: route for node in network.membership.committed() if (route := network.channels.leads_to(node))
+                node: route
+                for node in network.membership.get_committed_addresses()
+                if (route := network.channels.find_address(node))
             },
-            groups={group: (databases.live_number(group), databases.version(group)) for group in sound},
+            groups={group: (databases.generation_number(group), databases.version(group)) for group in sound},
             objectives=self._server.meter.objectives,
             suspects=frozenset(filter(str.isascii, self._middleware.suspects.names)),
             suspects_generation=self._middleware.suspects.generation,
@@ -82,7 +84,7 @@ class WorkerRpcHandler:
             sampling_secret=self._middleware.sampling_secret,
         )
 
-    def take(self, found: WorkerReport) -> None:
+    def apply_report(self, found: WorkerReport) -> None:
         """Passes a worker's report to the components that process the same data for the daemon."""
         self._store.reports.put_back(found.reports)
         if found.reports and self._store.reports.on_report is not None:
@@ -93,15 +95,15 @@ class WorkerRpcHandler:
             self._server.logs.keep_line(bucket, line)
         for node in found.silent:
             self._network.channels.suspect(node)
-        self._databases.meter.absorb(found.traffic)
-        self._server.meter.absorb(found.counts)
+        self._databases.meter.merge(found.traffic)
+        self._server.meter.merge_counts(found.counts)
         for request in decode_finished(found.requests):
             self._middleware.finish(request)
 
     async def read_round(self, call: IpcCall) -> bytes:
         group = self._group(call)
         index = await self._host.read_index(group, deadline=call.deadline)
-        return ROUND.pack(index, self._databases.live_number(group))
+        return ROUND.pack(index, self._databases.generation_number(group))
 
     async def _propose(self, call: IpcCall) -> bytes:
         outcome, ambiguous = await self._meta.route(self._group(call), call.payload, deadline=call.deadline)

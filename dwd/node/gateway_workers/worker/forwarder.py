@@ -56,7 +56,7 @@ class Forwarder:
             answer = self._answer(Forwarded(target, headers, record, traced=span is not None), body)
             reply, streams, spans = decode_head(b"".join(await anext(answer)), record)
             if span is not None:
-                span.adopt(spans)
+                span.attach_remote_spans(spans)
         if streams:
             begin_download().span_bytes = PACED_BYTES_MIN
             return replace(reply, stream=answer)

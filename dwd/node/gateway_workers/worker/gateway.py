@@ -21,15 +21,15 @@ from dwd.cluster.failover.listener_state import ListenerState
 from dwd.meta.admission import check_envelope
 from dwd.meta.client import MetaClient
 from dwd.meta.codec import decode_value, encode_value
-from dwd.meta.quorum_watch import until_quorum_is_lost
+from dwd.meta.quorum_watch import wait_for_quorum_loss
 from dwd.meta.store.guest import GuestDatabases
-from dwd.net.http.reloading_tls import tls_for
+from dwd.net.http.reloading_tls import load_listener_tls
 from dwd.net.middleware.request import Request
 from dwd.net.rpc.channels import CLOSE_GRACE_SECONDS, TUNNEL, Channels
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.node.blocks.control_topology import ControlTopology
-from dwd.node.blocks.remote_tiers import open_remotes, tiers_on
-from dwd.node.collector import tracing_to_collector
+from dwd.node.blocks.remote_tiers import build_remote_tiers, open_remotes
+from dwd.node.collector import export_traces
 from dwd.node.context import ProcessContext
 from dwd.node.gateway_workers.change_counters import CounterReader
 from dwd.node.gateway_workers.local_socket import LocalDialer
@@ -49,7 +49,7 @@ from dwd.runtime.allocator import TrimWorker
 from dwd.runtime.observability import recent_lines
 from dwd.runtime.observability.increments import IncrementTracker
 from dwd.runtime.os_files import OsFiles
-from dwd.runtime.processes import exit_without_memory
+from dwd.runtime.processes import exit_if_out_of_memory
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.workers import WorkerRunner
 
@@ -107,9 +107,9 @@ class Gateway:
         process, meta, settings = self._process, self._meta, self._process.settings
         sync = KeyringSync(identity=process.identity, ring=process.keyring, keep_at=None, view=meta.view)
         stack.callback(meta.view.watch(sync.refresh))
-        _ = await stack.enter_async_context(tracing_to_collector(settings, meta.view))
+        _ = await stack.enter_async_context(export_traces(settings, meta.view))
         stack.push_async_callback(self._channels.close)
-        rounds = await SocketCarrier.over(socket.socket(fileno=self._config.rounds))
+        rounds = await SocketCarrier.from_socket(socket.socket(fileno=self._config.rounds))
         stack.callback(rounds.cut)
         self._host.batch_reads(rounds, process.clock).add_done_callback(lambda _: self._line.over.cancel())
         local_socket = stack.enter_context(socket.socket(fileno=self._config.hatch))
@@ -119,14 +119,14 @@ class Gateway:
         remote = RemoteFragments(self._channels, process.clock, dialer)
         stack.push_async_callback(remote.close)
         router = FragmentRouter(ControlTopology(NO_NODE, meta.view), LocalFragments(process.clock), remote)
-        tiers = tiers_on(process, meta, await stack.enter_async_context(open_remotes(process, meta)))
+        tiers = build_remote_tiers(process, meta, await stack.enter_async_context(open_remotes(process, meta)))
         self._store = block_store(process, meta, ControlTopology(process.identity.node_id, meta.view), router, tiers)
         stack.push_async_callback(self._store.close)
         context = await stack.enter_async_context(open_objects(process, meta, self._store))
         context.restores.port, context.regions.lease = self._triage, Isolation(meta.view, process.clock)
         upkeep = WorkerRunner(self._tasks, process.clock, process.rng)
         upkeep.add(TrimWorker())
-        if tls := tls_for("s3", settings.tls.s3_certificate, settings.tls.s3_key):
+        if tls := load_listener_tls("s3", settings.tls.s3_certificate, settings.tls.s3_key):
             upkeep.add(tls)
         self._server = S3Server(
             ObjectService(context),
@@ -144,7 +144,7 @@ class Gateway:
 
         return {Verb.PULSE: self._heartbeat, Verb.DRAIN: self._drain, Verb.PINS: answer_pins}
 
-    def leave(self) -> None:
+    def request_replacement(self) -> None:
         """Asks the daemon, in the next heartbeat reply, to drain and replace this worker."""
         self._leaving = True
         self._end_idle_state()
@@ -168,25 +168,25 @@ class Gateway:
         """Returns whether this worker can handle the request. It cannot while its list of suspects is outdated."""
         self._daemon.catch_up()
         knows_suspects = self._counters.suspects_generation == self._news.suspects_generation
-        return knows_suspects and self._triage.is_plain(head, operation)
+        return knows_suspects and self._triage.can_handle_locally(head, operation)
 
     def _is_checked(self, request: Request) -> bool:
         return self._triage.is_checked(request.bucket, request.effect)
 
     async def _heartbeat(self, call: IpcCall) -> bytes:
-        exit_without_memory()
+        exit_if_out_of_memory()
         if call.payload:
             self._apply_state(DaemonState.model_validate_json(call.payload))
         self._daemon.catch_up()
         if not self._accepting:
             self._accepting = True
             _ = self._server.start_on([socket.socket(fileno=number) for number in self._config.sockets])
-        store, lines = self._store, self._server.logs.hand_over(LOG_BYTES_MAX)
+        store, lines = self._store, self._server.logs.take_lines(LOG_BYTES_MAX)
         meter = self._databases.meter
         traffic = meter.take(KEY_CHARACTERS_MAX)
         full = meter.has_more() or sum(len(line) for _, line in lines) >= LOG_BYTES_MAX
         silent, self._silent = frozenset(self._silent), set()
-        self._channels.expect_loss(*filter(None, map(self._channels.leads_to, silent)))
+        self._channels.expect_loss(*filter(None, map(self._channels.find_address, silent)))
         self._idle_heartbeats = 0 if self._server.active or self._leaving else self._idle_heartbeats + 1
         return WorkerReport(
             metrics=self._tally.take(),
@@ -214,9 +214,9 @@ class Gateway:
         if state.stopping is not None:
             self._listener_state.stop(state.stopping)
         self._forwarder.suspected = state.suspects
-        self._middleware.finished.follow(state.sampling_secret)
-        self._databases.follow_all(state.groups)
-        self._server.meter.follow(state.objectives)
+        self._middleware.finished.set_sampling_secret(state.sampling_secret)
+        self._databases.update_replicas(state.groups)
+        self._server.meter.set_objectives(state.objectives)
 
     async def _drain(self, _call: IpcCall) -> bytes:
         _ = self._tasks.spawn(self._leave_without_quorum(), name="quorum watch")
@@ -225,5 +225,5 @@ class Gateway:
         return b""
 
     async def _leave_without_quorum(self) -> None:
-        await until_quorum_is_lost(self._meta, self._process.clock)
-        self._meta.leave(0.0)
+        await wait_for_quorum_loss(self._meta, self._process.clock)
+        self._meta.begin_shutdown(0.0)

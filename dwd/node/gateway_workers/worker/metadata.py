@@ -49,8 +49,8 @@ class DaemonPeer:
     def catch_up(self) -> None:
         """Updates this process's view of the control state to match the daemon's."""
         if parts := self._counters.look():
-            self._databases.follow(CONTROL_GROUP, self._counters.live)
-            self._databases.changed(parts)
+            self._databases.update_generation(CONTROL_GROUP, self._counters.live)
+            self._databases.notify_watchers(parts)
 
     async def call(self, verb: Verb, group: GroupId, payload: bytes = b"", *, deadline: float | None = None) -> bytes:
         """Calls the daemon, then refreshes the control state, because the reply may depend on new keys or layouts."""
@@ -96,12 +96,12 @@ class ConsensusProxy:
             if self._rounds is not None and group != CONTROL_GROUP:
                 return await self._rounds.join(group, deadline)
             index, live = ROUND.unpack(await self._daemon.call(Verb.READ_ROUND, group, deadline=deadline))
-            self._databases.follow(group, live)
+            self._databases.update_generation(group, live)
             return LogIndex(index)
 
     def _follow(self, group: GroupId, live: int) -> None:
         self._daemon.catch_up()
-        self._databases.follow(group, live)
+        self._databases.update_generation(group, live)
 
     async def propose(self, group: GroupId, payload: bytes, *, deadline: float) -> Applied:
         del payload, deadline

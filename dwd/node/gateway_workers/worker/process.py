@@ -42,7 +42,7 @@ def run_worker(descriptor: int) -> None:
 
 
 async def _serve(descriptor: int) -> None:
-    heartbeats = await SocketCarrier.over(socket.socket(fileno=descriptor))
+    heartbeats = await SocketCarrier.from_socket(socket.socket(fileno=descriptor))
     config = WorkerConfig.model_validate_json(bytes(await heartbeats.read() or b""))
     settings = config.settings
     prepare_process(options_of(settings))
@@ -50,11 +50,11 @@ async def _serve(descriptor: int) -> None:
     process = _load_context(settings)
     async with AsyncExitStack() as stack:
         tasks = await stack.enter_async_context(Tasks("gateway worker", log_defect))
-        line = IpcClient(await SocketCarrier.over(socket.socket(fileno=config.line)), process.clock, tasks)
+        line = IpcClient(await SocketCarrier.from_socket(socket.socket(fileno=config.line)), process.clock, tasks)
         line.over.add_done_callback(lambda _: heartbeats.cut())
         gateway = Gateway(process, config, line, tasks)
         handlers = await gateway.open(stack)
-        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, gateway.leave)
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, gateway.request_replacement)
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
         await answer_calls(heartbeats, handlers, process.clock, tasks)

@@ -94,7 +94,7 @@ class ProposalBatcher:
     async def _deliver(self, group: GroupId, commands: list[_Command]) -> None:
         batch = encode_batch([command.envelope for command in commands])
         try:
-            with tracing.shared("gateway.send_batch", [command.span for command in commands]):
+            with tracing.record_shared_span("gateway.send_batch", [command.span for command in commands]):
                 outcome, ambiguous = await self._send(group, batch, min(command.deadline for command in commands))
         except DwError as error:
             _fail(commands, error)

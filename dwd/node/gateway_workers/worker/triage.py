@@ -13,7 +13,7 @@ from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.regions import Federation
 from dwd.base.replication import Consistency, RpoGuard
-from dwd.base.upload_ids import other_home
+from dwd.base.upload_ids import find_upload_region
 from dwd.features.audit.recording.hook.levels import Levels
 from dwd.features.backup.restore.core.spec import ATTEMPT_KIND
 from dwd.features.backup.restore.core.spec import KIND as RESTORE
@@ -59,7 +59,7 @@ class Triage:
         self._view, self._databases = view, databases
         self._levels = Levels()
 
-    def is_plain(self, head: RequestHead, operation: Operation) -> bool:
+    def can_handle_locally(self, head: RequestHead, operation: Operation) -> bool:
         """Returns whether the worker can handle the request itself. If in doubt, returns False."""
         if operation not in FREQUENT or CONTROL_GROUP not in self._databases.sound or not head.bucket.isascii():
             return False
@@ -71,7 +71,7 @@ class Triage:
             if asks_backup or (operation in _CHECKED_LATE and self.is_checked(row.name, Effect.WRITE)):
                 return False
             federation = self._view.federation()
-            if federation is not None and other_home(head.query.get("uploadId", ""), federation):
+            if federation is not None and find_upload_region(head.query.get("uploadId", ""), federation):
                 return False
             return federation is None or (HEADER not in head.headers and self._is_regional(federation, row))
         except DwError:
@@ -108,9 +108,11 @@ class Triage:
             settings.consistency in {Consistency.LOCAL, Consistency.EVENTUAL}
             and settings.rpo_guard is RpoGuard.OFF
             and not settings.read_through
-            and view.pact(row.name) is None
+            and view.strong_config(row.name) is None
             and not open_seeding(view, federation.own, settings, row.name)
-            and view.federal_quota(Holder.BUCKET, row.name) is view.federal_quota(Holder.USER, row.owner) is NO_QUOTA
+            and view.federation_quota(Holder.BUCKET, row.name)
+            is view.federation_quota(Holder.USER, row.owner)
+            is NO_QUOTA
         )
 
 

@@ -25,7 +25,7 @@ class DeleteSpec:
     """The seconds to pause for each second of work."""
 
     @property
-    def place(self) -> str:
+    def description(self) -> str:
         return f"bucket {self.bucket}" + (f" under {self.prefix!r}" if self.prefix else "")
 
 

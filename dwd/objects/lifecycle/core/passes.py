@@ -13,7 +13,7 @@ from dataclasses import asdict, replace
 from enum import Enum
 
 from dwd.base.frozen import frozen
-from dwd.base.header_format import trace_of_tag
+from dwd.base.header_format import tag_search_bytes
 from dwd.base.units import DAY_MS
 from dwd.objects.core.lifecycle_actions import Calendar
 from dwd.objects.core.lifecycle_rules import Rule, Rules, When
@@ -59,10 +59,10 @@ class Pass:
     def encode(self) -> bytes:
         return json.dumps(asdict(self), separators=(",", ":"), ensure_ascii=False).encode()
 
-    def moved(self, key: str, behind: str) -> Pass:
+    def advance_to(self, key: str, behind: str) -> Pass:
         return replace(self, key=key, behind=behind)
 
-    def next_stretch(self, count: int) -> Pass:
+    def next_range(self, count: int) -> Pass:
         """Advances to the next of `count` scan ranges, or ends the pass after the last."""
         return replace(self, stretch=self.stretch + 1, key="", behind="", ended=self.stretch + 1 >= count)
 
@@ -80,7 +80,7 @@ def digest_of(document: bytes) -> str:
     return hashlib.sha256(document).hexdigest()[:DIGEST_CHARACTERS]
 
 
-def pass_now(last: Pass | None, rules: str, now_ms: int, calendar: Calendar) -> Pass | None:
+def choose_pass(last: Pass | None, rules: str, now_ms: int, calendar: Calendar) -> Pass | None:
     """Returns the pass to resume or start, or None if the last one found everything that is due."""
     if last is None or last.rules != rules or last.as_of_ms > now_ms + DAY_MS:  # or the clock was set back
         return Pass(rules=rules, as_of_ms=now_ms)
@@ -93,13 +93,13 @@ def pass_now(last: Pass | None, rules: str, now_ms: int, calendar: Calendar) -> 
     return Pass(rules=rules, as_of_ms=now_ms) if is_due else None
 
 
-def stretches(rules: Rules, as_of_ms: int, calendar: Calendar) -> tuple[Stretch, ...]:
+def plan_scan_ranges(rules: Rules, as_of_ms: int, calendar: Calendar) -> tuple[Stretch, ...]:
     """Returns the ranges to scan, in order. Omits those in which no rule can be due yet."""
     enabled = [rule for rule in rules.rules if rule.enabled]
     return tuple(stretch for part in Part for stretch in _merge_ranges(part, enabled, as_of_ms, calendar))
 
 
-def traces(rules: Rules, stretch: Stretch, as_of_ms: int, calendar: Calendar) -> tuple[bytes, ...]:
+def build_tag_filters(rules: Rules, stretch: Stretch, as_of_ms: int, calendar: Calendar) -> tuple[bytes, ...]:
     """Returns tag patterns that prefilter the scan range, one for each rule that applies to it.
 
     The result is empty if any such rule has no tag filter.
@@ -112,7 +112,9 @@ def traces(rules: Rules, stretch: Stretch, as_of_ms: int, calendar: Calendar) ->
         and _compute_rule_cutoff_ms(stretch.part, rule, as_of_ms, calendar) > 0
     ]
     return (
-        tuple(sorted({trace_of_tag(rule_tags[0].key, rule_tags[0].value) for rule_tags in tags})) if all(tags) else ()
+        tuple(sorted({tag_search_bytes(rule_tags[0].key, rule_tags[0].value) for rule_tags in tags}))
+        if all(tags)
+        else ()
     )
 
 

@@ -31,11 +31,11 @@ class ServerAddress:
     def is_aws(self) -> bool:
         return not self.endpoint
 
-    def of_region(self, region: str) -> ServerAddress:
+    def with_region(self, region: str) -> ServerAddress:
         """Returns the address of the same server for another region."""
         return replace(self, region=region)
 
-    def base(self, bucket: str) -> tuple[str, str]:
+    def url_parts(self, bucket: str) -> tuple[str, str]:
         """Returns the scheme and host of a bucket, and the path before the key. No bucket means the server itself."""
         scheme, host = self._host()
         if not bucket:

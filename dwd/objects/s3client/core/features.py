@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from enum import StrEnum
 
-from dwd.objects.s3client.core.answers import quoted
+from dwd.objects.s3client.core.answers import quote_etag
 from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.values import Precondition
 
@@ -32,22 +32,22 @@ def is_probe(key: str) -> bool:
     return PROBE_NAME in key and _PROBE_KEY.search(key) is not None
 
 
-def needed_for(precondition: Precondition, features: Features) -> Feature | None:
+def choose_condition_feature(precondition: Precondition, features: Features) -> Feature | None:
     """Returns the feature with which the server can check the precondition, or None if it supports none."""
     candidates = (Feature.IF_MATCH, Feature.IF_MATCH_UNQUOTED) if precondition.if_match else (Feature.IF_NONE_MATCH,)
     return next((feature for feature in candidates if feature in features), None)
 
 
-def conditions_of(precondition: Precondition, feature: Feature = Feature.IF_MATCH) -> dict[str, str]:
+def conditional_headers(precondition: Precondition, feature: Feature = Feature.IF_MATCH) -> dict[str, str]:
     """Returns the headers of a conditional write."""
     headers, bare = {}, feature is Feature.IF_MATCH_UNQUOTED
     for name, etags in (("if-match", precondition.if_match), ("if-none-match", precondition.if_none_match)):
         if etags:
-            headers[name] = ", ".join(etag if bare or etag == "*" else quoted(etag) for etag in etags)
+            headers[name] = ", ".join(etag if bare or etag == "*" else quote_etag(etag) for etag in etags)
     return headers
 
 
-def holds(precondition: Precondition, found: RemoteObject | None) -> bool:
+def is_precondition_met(precondition: Precondition, found: RemoteObject | None) -> bool:
     """Returns whether the precondition holds for the existing object, which is None if absent."""
     names = set() if found is None else {"*", found.etag}
     if precondition.if_match and names.isdisjoint(precondition.if_match):

@@ -12,13 +12,13 @@ from urllib.parse import quote, urlencode
 from dwd.base.errors import Conflict
 from dwd.base.numbers import parse_number
 from dwd.base.versions import Lock, LockMode
-from dwd.objects.core.checksums import is_digest
+from dwd.objects.core.checksums import is_md5_etag
 from dwd.objects.core.ranges import ByteRange
-from dwd.objects.s3client.core.answers import malformed, unquoted
+from dwd.objects.s3client.core.answers import malformed_response, unquote_etag
 from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.s3protocol.checksums import KIND_OF_HEADER
 from dwd.objects.s3protocol.dates import parse_http_date, parse_iso_date
-from dwd.objects.s3protocol.encoded_words import plain_text
+from dwd.objects.s3protocol.encoded_words import decode_header_text
 from dwd.objects.values import Checksum, ObjectHeaders
 
 _SYSTEM = (
@@ -34,15 +34,15 @@ _OWN_KEY = ("x-amz-server-side-encryption-customer-algorithm", "x-amz-server-sid
 """These headers mark SSE-C and SSE-KMS objects, whose ETag is not their MD5."""
 
 
-def object_of(key: str, headers: Mapping[str, str]) -> RemoteObject:
+def parse_remote_object(key: str, headers: Mapping[str, str]) -> RemoteObject:
     """Parses object metadata from lower-case response headers. Raises Corrupt remote.malformed_answer."""
     size = size_of(headers)
     modified = parse_http_date(headers.get("last-modified", ""))
     if size is None or modified is None:
-        raise malformed("an object has no length or date")
-    etag = unquoted(headers.get("etag", ""))
+        raise malformed_response("an object has no length or date")
+    etag = unquote_etag(headers.get("etag", ""))
     if _is_web_page(etag, headers):
-        raise malformed("got a web page instead of an object")
+        raise malformed_response("got a web page instead of an object")
     return RemoteObject(
         key=key,
         size=size,
@@ -50,16 +50,16 @@ def object_of(key: str, headers: Mapping[str, str]) -> RemoteObject:
         modified_unix_ms=modified * 1_000,
         headers=ObjectHeaders(
             content_type=headers.get("content-type") or "application/octet-stream",
-            system={name: plain_text(headers[name]) for name in _SYSTEM if name in headers},
+            system={name: decode_header_text(headers[name]) for name in _SYSTEM if name in headers},
             user={
-                name.removeprefix(_USER_PREFIX): plain_text(value)
+                name.removeprefix(_USER_PREFIX): decode_header_text(value)
                 for name, value in headers.items()
                 if name.startswith(_USER_PREFIX)
             },
             lock=_parse_lock(headers),
         ),
         checksum=_parse_checksum(headers),
-        etag_is_digest=is_digest(etag) and not has_own_key(headers),
+        etag_is_digest=is_md5_etag(etag) and not uses_sse_c_or_kms(headers),
         is_encrypted="x-amz-server-side-encryption" in headers,
     )
 
@@ -77,9 +77,9 @@ def is_decompressed(headers: Mapping[str, str]) -> bool:
 
 def check_download(key: str, status: int, headers: Mapping[str, str], etag: str, wanted: ByteRange | None) -> None:
     """Raises Conflict or Corrupt unless a GET response has the requested ETag and byte range."""
-    info = object_of(key, headers)
+    info = parse_remote_object(key, headers)
     if is_decompressed(headers):
-        raise malformed("an object was decompressed in transit; set Cache-Control: no-transform on it")
+        raise malformed_response("an object was decompressed in transit; set Cache-Control: no-transform on it")
     if etag and info.etag != etag:
         raise Conflict("remote.changed", f"the server returned a different version of {key!r} than requested")
     start, end = (0, info.size) if wanted is None else (wanted.start, min(wanted.end, info.size))
@@ -88,17 +88,17 @@ def check_download(key: str, status: int, headers: Mapping[str, str], etag: str,
     else:
         is_expected_range = status == 200 and (start, end) == (0, info.size)
     if not is_expected_range:
-        raise malformed("got a different byte range than requested")
+        raise malformed_response("got a different byte range than requested")
 
 
 def _is_web_page(etag: str, headers: Mapping[str, str]) -> bool:
     """Detects a plain web server's response, which has a length and a date but no S3 headers or S3-style ETag."""
-    if is_digest(etag.partition("-")[0]) or any(name.startswith(("x-amz-", "x-goog-")) for name in headers):
+    if is_md5_etag(etag.partition("-")[0]) or any(name.startswith(("x-amz-", "x-goog-")) for name in headers):
         return False
     return not etag or headers.get("content-type", "").startswith("text/html")
 
 
-def has_own_key(headers: Mapping[str, str]) -> bool:
+def uses_sse_c_or_kms(headers: Mapping[str, str]) -> bool:
     """Returns whether the object uses SSE-C or SSE-KMS, so that its ETag is not its MD5."""
     return any(name in headers for name in _OWN_KEY)
 
@@ -126,7 +126,7 @@ def _parse_lock(headers: Mapping[str, str]) -> Lock | None:
         return Lock(hold=True) if hold else None
     until = parse_iso_date(headers.get("x-amz-object-lock-retain-until-date", ""))
     if not until or mode not in {"GOVERNANCE", "COMPLIANCE"}:
-        raise malformed("the retention of an object has no valid mode or date")
+        raise malformed_response("the retention of an object has no valid mode or date")
     return Lock(mode=LockMode[mode], until_unix_ms=until, hold=hold)
 
 

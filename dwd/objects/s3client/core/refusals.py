@@ -100,7 +100,7 @@ class Refusal:
     region: str = ""
 
 
-def refusal(status: int, headers: Mapping[str, str], body: bytes) -> Refusal:
+def parse_error_response(status: int, headers: Mapping[str, str], body: bytes) -> Refusal:
     """Translates a response with status 300 or higher. `headers` have lower-case names."""
     fields = _parse_error(body)
     code = fields.get("Code", "")
@@ -108,7 +108,7 @@ def refusal(status: int, headers: Mapping[str, str], body: bytes) -> Refusal:
     return Refusal(error=_build_error(status, code, fields.get("Message", ""), headers, body), region=region)
 
 
-def refusal_within(body: bytes) -> DwError | None:
+def find_embedded_error(body: bytes) -> DwError | None:
     """Returns the error embedded in a 200 response, or None."""
     body = body.lstrip()
     if b"<Error" not in body[:DOCUMENT_BYTES_MAX]:

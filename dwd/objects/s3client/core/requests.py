@@ -15,7 +15,7 @@ from dataclasses import field
 
 from dwd.base.frozen import frozen
 from dwd.objects.s3client.core.address import ServerAddress
-from dwd.objects.s3protocol.dates import basic
+from dwd.objects.s3protocol.dates import format_sigv4_date
 from dwd.objects.s3protocol.encoding import encode
 from dwd.objects.s3protocol.signing import (
     ALGORITHM,
@@ -72,10 +72,10 @@ class Signer:
         self._keys = SigningKeys(entries_max=16)
 
     def sign(self, request: Request, place: ServerAddress, keys: Keys, *, unix_seconds: int) -> SignedRequest:
-        base, start = place.base(self._bucket)
+        base, start = place.url_parts(self._bucket)
         path = start + encode(request.key, keep="/")
         query = canonical_query(request.query)
-        stamp = basic(unix_seconds)
+        stamp = format_sigv4_date(unix_seconds)
         payload = UNSIGNED_PAYLOAD if request.streams else hashlib.sha256(request.document).hexdigest()
         headers = {
             **request.headers,
@@ -105,8 +105,8 @@ class Signer:
         self, request: Request, place: ServerAddress, keys: Keys, *, unix_seconds: int, lasts_seconds: int
     ) -> str:
         """Returns a presigned URL that is valid for `lasts_seconds`. The request's headers are not signed."""
-        base, start = place.base(self._bucket)
-        path, stamp = start + encode(request.key, keep="/"), basic(unix_seconds)
+        base, start = place.url_parts(self._bucket)
+        path, stamp = start + encode(request.key, keep="/"), format_sigv4_date(unix_seconds)
         scope = scope_of(stamp[:8], place.region)
         auth_query = {
             "X-Amz-Algorithm": ALGORITHM,

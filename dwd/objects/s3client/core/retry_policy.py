@@ -41,7 +41,7 @@ class AdaptiveThrottle:
         """Returns how long the next request must wait."""
         return backoff.jittered(self._until - now, self._rng) if self._until > now else 0.0
 
-    def failed(self, error: DwError, now: float, *, wanted_seconds: float = 0.0) -> None:
+    def record_failure(self, error: DwError, now: float, *, wanted_seconds: float = 0.0) -> None:
         """Records a failure. `wanted_seconds` is the server's Retry-After."""
         if not isinstance(error, Busy):
             return
@@ -51,5 +51,5 @@ class AdaptiveThrottle:
             self._pause = backoff.doubled(self._pause, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX)
         self._until = max(self._until, now + max(self._pause, min(wanted_seconds, WANTED_SECONDS_MAX)))
 
-    def answered(self) -> None:
+    def record_success(self) -> None:
         self._pause *= 0.9

@@ -14,7 +14,7 @@ from dataclasses import replace
 from enum import Enum
 
 from dwd.base.numbers import parse_number
-from dwd.objects.core.checksums import is_digest
+from dwd.objects.core.checksums import is_md5_etag
 from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.values import SOURCE_ETAG, ObjectHeaders
 
@@ -49,7 +49,7 @@ def compare_head(source: RemoteObject, copy: RemoteObject | None) -> SyncAction:
     if action is not SyncAction.ASK or copy is None:
         return action
     source_etag = copy.headers.user.get(SOURCE_ETAG, "")
-    comparable = is_digest(source_etag) and _has_digest(copy)
+    comparable = is_md5_etag(source_etag) and _has_digest(copy)
     return SyncAction.SAME if source_etag.removeprefix(_WEAK) == source.etag and not comparable else SyncAction.DIFFERS
 
 
@@ -69,7 +69,7 @@ def is_newer(there: RemoteObject, source: RemoteObject) -> bool:
 
 def _has_digest(info: RemoteObject) -> bool:
     """Returns whether the HEAD response shows that the etag is the MD5 of the bytes."""
-    return info.etag_is_digest and is_digest(info.etag)
+    return info.etag_is_digest and is_md5_etag(info.etag)
 
 
 def _parse_mtime_ms(seconds: str) -> int:
@@ -84,7 +84,7 @@ def copied_headers(source: RemoteObject, *, modified_unix_ms: int) -> ObjectHead
     """
     headers = source.headers
     user = dict(headers.user)
-    only_resembles_md5 = is_digest(source.etag) and not source.etag_is_digest
+    only_resembles_md5 = is_md5_etag(source.etag) and not source.etag_is_digest
     additions = {SOURCE_ETAG: _WEAK + source.etag if only_resembles_md5 else source.etag}
     if MODIFIED not in user:
         additions[MODIFIED] = f"{modified_unix_ms / 1_000:.3f}"

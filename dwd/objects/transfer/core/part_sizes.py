@@ -26,11 +26,11 @@ def fits_part_count(size: int, part_bytes: int, parts: int) -> bool:
     return is_valid_size and -(-size // part_bytes) == parts
 
 
-def own_part_bytes(size: int) -> int:
+def choose_part_bytes(size: int) -> int:
     """Returns a part size for an object whose original parts are unknown."""
     least = -(-size // PARTS_MAX)
     return max(OWN_PART_BYTES, -(-least // MIB) * MIB)
 
 
-def cut(size: int, part_bytes: int) -> list[ByteRange]:
+def split_into_parts(size: int, part_bytes: int) -> list[ByteRange]:
     return [ByteRange(start=start, end=min(size, start + part_bytes)) for start in range(0, size, part_bytes)]

@@ -97,7 +97,7 @@ class SweepProgress:
             troubles=(),
         )
 
-    def with_troubles(self, found: Iterable[FailedObject]) -> SweepProgress:
+    def with_failures(self, found: Iterable[FailedObject]) -> SweepProgress:
         """Returns a copy with these failures added. Each key is listed once, with errors before skipped objects."""
         added = tuple(replace(failure, why=failure.why[:WHY_CHARACTERS_MAX]) for failure in found)
         by_key: dict[str, FailedObject] = {}

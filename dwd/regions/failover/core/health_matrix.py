@@ -38,10 +38,12 @@ class Matrix:
         self.reports: dict[RegionId, RegionReport] = {}
         self._reached = reached = [federation.own.number]
         for region in reached:
-            report = outlook.by(region)
+            report = outlook.find_report(region)
             if report is not None and self.age_ms(report) <= FRESH_MS:
                 self.reports[region] = report
-                heard = {probe.region for probe in report.observations if probe.hears and probe.region in self.names}
+                heard = {
+                    probe.region for probe in report.observations if probe.is_reachable and probe.region in self.names
+                }
                 reached.extend(sorted(heard.difference(reached)))
 
     def age_ms(self, report: RegionReport) -> int:
@@ -50,7 +52,11 @@ class Matrix:
 
     def observations(self, region: Region) -> dict[RegionId, Observation]:
         """Returns each reporting member's latest observation of `region`."""
-        probes = {number: report.of(region.number) for number, report in self.reports.items() if number in self.names}
+        probes = {
+            number: report.find_observation(region.number)
+            for number, report in self.reports.items()
+            if number in self.names
+        }
         return {number: probe for number, probe in probes.items() if probe is not None}
 
     def health(self, region: Region) -> tuple[Health, list[str]]:
@@ -60,24 +66,24 @@ class Matrix:
             return Health.UNKNOWN, ["no other region has reported its health"]
         evidence = [line for number, probe in probes.items() for line in _list_problems(self.names[number], probe)]
         evidence += self._explain_waiting(region)
-        if probes and not any(probe.hears for probe in probes.values()):
+        if probes and not any(probe.is_reachable for probe in probes.values()):
             return Health.UNHEALTHY, evidence
         return Health.DEGRADED if evidence else Health.HEALTHY, evidence
 
-    def out_of_reach(self) -> list[str]:
+    def list_unreachable(self) -> list[str]:
         """Returns the names of the regions that are unreachable, even through other regions."""
         return [name for number, name in self.names.items() if number not in self._reached and self.reports]
 
-    def partition(self) -> Partition:
+    def classify_partition(self) -> Partition:
         """Returns the most severe kind of network partition that applies."""
         if not self.reports:
             return Partition.UNKNOWN
-        if lost := 2 * len(self.out_of_reach()):
+        if lost := 2 * len(self.list_unreachable()):
             if lost == len(self.names):
                 return Partition.SPLIT
             return Partition.ISOLATED_MINORITY if lost < len(self.names) else Partition.ISOLATED_MAJORITY
         members = self.federation.charter.members()
-        hears = {(by, of.number): probe.hears for of in members for by, probe in self.observations(of).items()}
+        hears = {(by, of.number): probe.is_reachable for of in members for by, probe in self.observations(of).items()}
         reverse_links = [hears.get((of, by), False) for (by, of), heard in hears.items() if not heard]
         if not reverse_links:
             return Partition.NONE
@@ -92,11 +98,11 @@ class Matrix:
 
     def find_backlog(self, source: Region, target: Region) -> Arrears | None:
         """Returns the last reported replication backlog from `source` to `target`, if any."""
-        report = self._outlook.by(source.number)
-        observation = None if report is None else report.of(target.number)
+        report = self._outlook.find_report(source.number)
+        observation = None if report is None else report.find_observation(target.number)
         return None if observation is None else observation.arrears
 
-    def risk(self, source: Region, target: Region) -> Risk | None:
+    def estimate_data_loss(self, source: Region, target: Region) -> Risk | None:
         """Returns the replication backlog as the data that a failover would put at risk."""
         if (backlog := self.find_backlog(source, target)) is None:
             return None
@@ -104,20 +110,20 @@ class Matrix:
 
     def lease_ms(self, region: Region) -> int:
         """Returns how long the region accepts writes without a majority, by its last report. 0 means indefinitely."""
-        report = self._outlook.by(region.number)
+        report = self._outlook.find_report(region.number)
         return 0 if report is None else report.lease_ms
 
     def is_lost(self, region: Region, seconds: int) -> bool:
         """Returns whether no region reaches `region`, and a majority of regions has not reached it for `seconds`."""
         probes = self.observations(region).values()
         missing = sum(probe.silent_ms >= seconds * 1000 for probe in probes)
-        return 2 * missing > len(self.names) and not any(probe.hears for probe in probes)
+        return 2 * missing > len(self.names) and not any(probe.is_reachable for probe in probes)
 
-    def stand_in(self, region: Region, *, by_votes: bool = True) -> Region | None:
+    def choose_failover_target(self, region: Region, *, by_votes: bool = True) -> Region | None:
         """Returns the best failover target for `region` among the active regions not known to be down."""
         config = self.federation.charter if by_votes else replace(self.federation.charter, pacts=())
-        active = (peer for peer in config.stand_ins(region) if peer.state is RegionState.ACTIVE)
-        return next((peer for peer in active if not peer.seeding and peer.name not in self.out_of_reach()), None)
+        active = (peer for peer in config.rank_failover_targets(region) if peer.state is RegionState.ACTIVE)
+        return next((peer for peer in active if not peer.seeding and peer.name not in self.list_unreachable()), None)
 
     def should_take_over(self, region: Region) -> bool:
         """Returns whether an automatic failover of `region` is due, with the local region as its target.
@@ -126,9 +132,9 @@ class Matrix:
         acts, after twice the delay.
         """
         own, seconds = self.federation.own, self.federation.charter.auto_failover_seconds
-        if self.stand_in(region) == own:
+        if self.choose_failover_target(region) == own:
             return self.is_lost(region, seconds)
-        return self.stand_in(region, by_votes=False) == own and self.is_lost(region, 2 * seconds)
+        return self.choose_failover_target(region, by_votes=False) == own and self.is_lost(region, 2 * seconds)
 
     def _explain_waiting(self, region: Region) -> list[str]:
         """Explains why a fenced region stays closed, or why a lost region has not been failed over."""
@@ -141,7 +147,7 @@ class Matrix:
                 if seen.arrears and seen.arrears.parked and seen.region in self.names
             ]
         hold = describe_hold(self.federation.charter, self._outlook.now_unix_ms)
-        if hold and region.takes_writes and region.name in self.out_of_reach():
+        if hold and region.takes_writes and region.name in self.list_unreachable():
             return [f"{hold}; run `dwctl failover region {region.name} --unplanned`"]
         return []
 

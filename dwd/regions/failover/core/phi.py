@@ -24,7 +24,7 @@ class Detector:
         self._expected_seconds = expected_seconds
         self.heard_at = since
 
-    def heard(self, now: float) -> None:
+    def record_response(self, now: float) -> None:
         """Records a response. An interval that spans an outage is left out of the statistics."""
         if self.phi(now) < PHI_SUSPECT:
             self._intervals.append(max(now - self.heard_at, self._expected_seconds))

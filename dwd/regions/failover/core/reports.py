@@ -43,7 +43,7 @@ class Observation:
     """True if the region was unreachable, and anti-entropy has not found it in sync since."""
 
     @property
-    def hears(self) -> bool:
+    def is_reachable(self) -> bool:
         return self.phi < PHI_SUSPECT
 
 
@@ -63,7 +63,7 @@ class RegionReport:
         """Returns whether the reporting region and the regions that answered its probes form a majority."""
         return is_majority(sum(not probe.trouble for probe in self.observations), len(self.observations))
 
-    def of(self, region: int) -> Observation | None:
+    def find_observation(self, region: int) -> Observation | None:
         """Returns the observation of `region`, if any."""
         return next((probe for probe in self.observations if probe.region == region), None)
 
@@ -75,20 +75,26 @@ class Outlook:
     now_unix_ms: int = 0
     reports: tuple[RegionReport, ...] = ()
 
-    def by(self, region: int) -> RegionReport | None:
+    def find_report(self, region: int) -> RegionReport | None:
         """Returns the last report of that region, however old it is."""
         return next((report for report in self.reports if report.region == region), None)
 
-    def on_clock(self, now_unix_ms: int) -> tuple[RegionReport, ...]:
+    def shift_to_clock(self, now_unix_ms: int) -> tuple[RegionReport, ...]:
         """Shifts the report times to another clock, preserving their ages."""
         return tuple(
             replace(report, at_unix_ms=report.at_unix_ms + now_unix_ms - self.now_unix_ms) for report in self.reports
         )
 
-    def gist(self) -> object:
+    def get_urgent_fields(self) -> object:
         """Returns the fields whose change must be stored immediately."""
         return {
-            (report.region, probe.region): (probe.trouble, probe.hears, probe.arrears, probe.healing, report.lease_ms)
+            (report.region, probe.region): (
+                probe.trouble,
+                probe.is_reachable,
+                probe.arrears,
+                probe.healing,
+                report.lease_ms,
+            )
             for report in self.reports
             for probe in report.observations
         }

@@ -36,7 +36,7 @@ def begin(charter: FederationConfig, record: Failover) -> FederationConfig:
         return charter
     for existing in charter.failovers:
         if existing.outcome is Outcome.RUNNING:
-            hint = f"wait for it, or cancel it with `dwctl region undrain {charter.numbered(existing.source).name}`"
+            hint = f"wait for it, or cancel it with `dwctl region undrain {charter.region_by_number(existing.source).name}`"
             raise Conflict("failover.under_way", f"failover {existing.name} is in progress", hint=hint)
     source = _require_active(charter, record.source)
     _require_target(charter, record.target)
@@ -45,15 +45,15 @@ def begin(charter: FederationConfig, record: Failover) -> FederationConfig:
 
 def switch(charter: FederationConfig, name: str) -> FederationConfig:
     """Redirects clients to the target, which must have all of the source's writes. Raises Conflict."""
-    record = require_wanted(charter, name)
+    record = require_not_canceled(charter, name)
     if record.outcome is Outcome.DONE:
         return charter
     state = RegionState.DRAINING if record.manner is FailoverKind.DRAIN else RegionState.ACTIVE
-    charter = _update_regions(charter, replace(charter.numbered(record.source), state=state))
+    charter = _update_regions(charter, replace(charter.region_by_number(record.source), state=state))
     return _store_record(_redirect_clients(charter, record), replace(record, outcome=Outcome.DONE, risk=Risk()))
 
 
-def require_wanted(charter: FederationConfig, name: str) -> Failover:
+def require_not_canceled(charter: FederationConfig, name: str) -> Failover:
     """Returns the failover's record. Raises Conflict if it was canceled or no longer exists."""
     record = record_of(charter, name)
     if record is None or record.outcome is Outcome.CANCELLED:
@@ -67,7 +67,7 @@ def cancel(charter: FederationConfig, record: Failover) -> FederationConfig:
     if existing is not None:
         if existing.outcome is not Outcome.RUNNING:
             return charter
-        charter = _update_regions(charter, replace(charter.numbered(existing.source), state=RegionState.ACTIVE))
+        charter = _update_regions(charter, replace(charter.region_by_number(existing.source), state=RegionState.ACTIVE))
     return _store_record(charter, replace(existing or record, outcome=Outcome.CANCELLED))
 
 
@@ -79,20 +79,20 @@ def fence(charter: FederationConfig, record: Failover, *, opening: bool = False)
     if record_of(charter, record.name) is not None:
         return charter
     charter = _cancel_failovers(charter, record.source)
-    source = charter.numbered(record.source)
+    source = charter.region_by_number(record.source)
     if source.witness or source.state in {RegionState.FENCED, RegionState.REMOVED}:
         raise _wrong_state_error(source)
-    target = charter.numbered(record.target)
+    target = charter.region_by_number(record.target)
     if opening and target.state in {RegionState.DRAINING, RegionState.FENCED}:
         charter = _update_regions(_cancel_failovers(charter, target.number), replace(target, state=RegionState.ACTIVE))
     if opening:
-        charter = seeded(charter, record.target)
+        charter = mark_seeded(charter, record.target)
     _require_target(charter, record.target)
     charter = _update_regions(charter, replace(source, state=RegionState.FENCED, epoch=source.epoch + 1))
     return _store_record(_redirect_clients(charter, record), replace(record, outcome=Outcome.DONE))
 
 
-def automate(charter: FederationConfig, seconds: int) -> FederationConfig:
+def set_auto_failover(charter: FederationConfig, seconds: int) -> FederationConfig:
     """Sets the downtime before an automatic failover, or disables it with 0. Raises InvalidArgument, Conflict."""
     if 0 < seconds < AUTOMATIC_SECONDS_MIN:
         raise InvalidArgument("failover.too_eager", f"a region must be down for at least {AUTOMATIC_SECONDS_MIN} s")
@@ -102,7 +102,7 @@ def automate(charter: FederationConfig, seconds: int) -> FederationConfig:
     return replace(charter, auto_failover_seconds=seconds)
 
 
-def may_fence_unasked(charter: FederationConfig, now_unix_ms: int) -> bool:
+def may_auto_fail_over(charter: FederationConfig, now_unix_ms: int) -> bool:
     """Returns whether automatic failover is on, and has not happened in the last hour."""
     return charter.auto_failover_seconds > 0 and not compute_hold_ms(charter, now_unix_ms)
 
@@ -120,22 +120,22 @@ def describe_hold(charter: FederationConfig, now_unix_ms: int) -> str:
     return f"automatic failover is held back for {format_duration(hold_ms / 1000)} by the limit of one an hour"
 
 
-def measured(charter: FederationConfig, name: str, now_unix_ms: int) -> FederationConfig:
+def record_rto(charter: FederationConfig, name: str, now_unix_ms: int) -> FederationConfig:
     """Records the RTO of a failover that has just taken effect, unless it is already set. Raises Conflict."""
-    record = require_wanted(charter, name)
+    record = require_not_canceled(charter, name)
     if record.rto_ms is not None:
         return charter
     return _store_record(charter, replace(record, rto_ms=record.silent_ms + max(0, now_unix_ms - record.began_unix_ms)))
 
 
-def risk_of(record: Failover, unsent: Arrears, now_unix_ms: int) -> Risk:
+def measure_data_loss(record: Failover, unsent: Arrears, now_unix_ms: int) -> Risk:
     """Returns a fenced region's unreplicated data. It may have accepted writes long after it was last reached."""
     until_lost_ms = record.began_unix_ms - record.silent_ms - (now_unix_ms - unsent.age_ms)
     rpo_ms = max(until_lost_ms, unsent.span_ms, 1) if unsent.operations else 0
     return Risk(operations=unsent.operations, bytes=unsent.bytes, rpo_ms=rpo_ms, is_measured=True)
 
 
-def corrected(charter: FederationConfig, name: str, risk: Risk) -> FederationConfig:
+def record_data_loss(charter: FederationConfig, name: str, risk: Risk) -> FederationConfig:
     """Replaces a failover's estimated data loss with the first measurement from its source."""
     record = record_of(charter, name)
     return charter if record is None or record.is_risk_known else _store_record(charter, replace(record, risk=risk))
@@ -146,7 +146,7 @@ def readmit(charter: FederationConfig, proven: Region, now_unix_ms: int) -> Fede
 
     Replication must have caught up in both directions during that epoch.
     """
-    region = charter.numbered(proven.number)
+    region = charter.region_by_number(proven.number)
     if (region.state, region.epoch) != (RegionState.FENCED, proven.epoch):
         return charter
     for record in [past for past in charter.failovers if (past.source, past.outcome) == (region.number, Outcome.DONE)][
@@ -156,14 +156,14 @@ def readmit(charter: FederationConfig, proven: Region, now_unix_ms: int) -> Fede
     return _update_regions(charter, replace(region, state=RegionState.ACTIVE))
 
 
-def seeded(charter: FederationConfig, number: int) -> FederationConfig:
+def mark_seeded(charter: FederationConfig, number: int) -> FederationConfig:
     """Marks a new region as fully seeded, so that clients can be sent to it."""
-    return _update_regions(charter, replace(charter.numbered(number), seeding=False))
+    return _update_regions(charter, replace(charter.region_by_number(number), seeding=False))
 
 
 def reopen(charter: FederationConfig, name: str) -> FederationConfig:
     """Reopens a draining region, and cancels the failover that closed it. Raises NotFound or Conflict."""
-    region = charter.named(name)
+    region = charter.region_by_name(name)
     if region.state is RegionState.ACTIVE:
         return charter
     if region.state is not RegionState.DRAINING:
@@ -174,8 +174,8 @@ def reopen(charter: FederationConfig, name: str) -> FederationConfig:
 def remove(charter: FederationConfig, number: int) -> FederationConfig:
     """Removes a region permanently. Raises SafetyRefused if it is the last one that accepts writes."""
     charter = _cancel_failovers(charter, number)
-    region = charter.numbered(number)
-    if not charter.stand_ins(region):
+    region = charter.region_by_number(number)
+    if not charter.rank_failover_targets(region):
         raise SafetyRefused(
             "failover.last_region",
             f"{region.name} is the only region that accepts writes",
@@ -189,7 +189,7 @@ def _redirect_clients(config: FederationConfig, record: Failover) -> FederationC
     if record.manner is not FailoverKind.BACK:
         moved = (region for region in config.regions if record.source in {region.number, region.successor})
         config = _update_regions(config, *(replace(region, successor=record.target) for region in moved))
-    return _update_regions(config, replace(config.numbered(record.target), successor=0))
+    return _update_regions(config, replace(config.region_by_number(record.target), successor=0))
 
 
 def _cancel_failovers(config: FederationConfig, region: int) -> FederationConfig:
@@ -200,7 +200,7 @@ def _cancel_failovers(config: FederationConfig, region: int) -> FederationConfig
 
 
 def _require_active(config: FederationConfig, number: int) -> Region:
-    region = config.numbered(number)
+    region = config.region_by_number(number)
     if region.witness or region.state is not RegionState.ACTIVE:
         raise _wrong_state_error(region)
     return region

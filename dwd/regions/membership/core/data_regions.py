@@ -26,14 +26,14 @@ def regions_digest(charter: FederationConfig) -> str:
     return hashlib.sha256(repr((roster, _strong_configs(charter))).encode()).hexdigest()[:32]
 
 
-def successor(base: FederationConfig, amended: FederationConfig) -> FederationConfig:
+def make_next_revision(base: FederationConfig, amended: FederationConfig) -> FederationConfig:
     """Returns `amended` as the revision after `base`."""
     revision = base.revision + 1
     changed = regions_digest(amended) != regions_digest(base)
     return replace(amended, revision=revision, roster_revision=revision if changed else base.roster_revision)
 
 
-def unvouched(witness: Region, known: FederationConfig, told: FederationConfig) -> Unavailable:
+def witness_only_error(witness: Region, known: FederationConfig, told: FederationConfig) -> Unavailable:
     """Returns the error for a data-region list that only a witness reports."""
     entries = {_digest_entry(entry) for entry in known.regions} ^ {_digest_entry(entry) for entry in told.regions}
     invited = set(known.invitations) ^ set(told.invitations)

@@ -25,7 +25,7 @@ from dwd.base.limits import SLOW_LINK_SECONDS
 from dwd.base.numbers import parse_number
 from dwd.base.regions import Federation, Region
 from dwd.base.units import KIB, MIB
-from dwd.meta.codec import answer_of, decode_value, encode_value
+from dwd.meta.codec import decode_value, encode_value, reply_type_of
 from dwd.net.http.egress import ANYWHERE, permitted_addresses
 from dwd.net.pki.credentials import Credential
 from dwd.net.pki.peers import NODE_DOMAIN
@@ -105,7 +105,7 @@ class GrpcLinks:
 
     async def start(self) -> int:
         """Starts the listener and returns its port, or 0 if there is none. Raises whatever `RpcServer.start` raises."""
-        self.charter_changed()
+        self.reload_federation()
         return 0 if self._server is None else await self._server.start()
 
     async def close(self) -> None:
@@ -120,9 +120,9 @@ class GrpcLinks:
         """Switches the listener and all channels to a new certificate."""
         self._credential = credential
         self._retire_channels(list(self._channels))
-        self.charter_changed()
+        self.reload_federation()
 
-    def charter_changed(self) -> None:
+    def reload_federation(self) -> None:
         """Trusts the authorities in the current federation config, and drops channels that are no longer needed."""
         federation = self._federation()
         if federation is None:
@@ -208,7 +208,7 @@ class GrpcLinks:
                         raise
                     reason = error.code.removeprefix("rpc.")
                 else:
-                    reply: A = decode_value(answer_of(type(request)), answer)
+                    reply: A = decode_value(reply_type_of(type(request)), answer)
                     return reply
             if seconds_left > 0:
                 self._avoided_until[address] = self._clock.monotonic() + SHUNNED_SECONDS
@@ -217,7 +217,7 @@ class GrpcLinks:
             raise refusal
         raise _unreachable_error(region, first_failure)
 
-    async def knock(self, address: str) -> str:
+    async def probe_listener(self, address: str) -> str:
         """Returns why the address does not reach this cluster's inter-region listener, or an empty string.
 
         TLS identifies the cluster. Only that listener rejects the cluster's own nodes with the codes of
@@ -306,7 +306,9 @@ class GrpcLinks:
             _ = self._closing.spawn(self._channels.pop(key).close(LEAVE_SECONDS), name=key.address)
 
 
-async def apply_with(token: JoinToken, application: Application, clock: Clock, *, deadline: float) -> CharterNews:
+async def send_join_request(
+    token: JoinToken, application: Application, clock: Clock, *, deadline: float
+) -> CharterNews:
     """Sends a join request to the region that issued the token. Raises that region's error, or Unavailable."""
     last_error: DwError = Unavailable("federation.unreachable", "the token contains no address")
     for address in token.addresses:

@@ -22,7 +22,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms, stamp_of
 from dwd.base.regions import Region, RegionState
 from dwd.base.strong_buckets import Pact, PactState
-from dwd.base.versions import NULL_VERSION, displaced_name, is_displaced
+from dwd.base.versions import NULL_VERSION, conflict_version_id, is_hidden_version
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.rows import BucketRow
@@ -32,7 +32,7 @@ from dwd.meta.core.shard.replication.rows import HERE, SharedEntry
 from dwd.meta.core.shard.strong.commands import GetPactMarks
 from dwd.regions.membership.ports import Links
 from dwd.regions.replication.comparison import BucketDiff, Comparison
-from dwd.regions.replication.copies import BUCKET_GONE, NOT_WHOLE, AskAboutCopies, Held, drops
+from dwd.regions.replication.copies import BUCKET_GONE, NOT_WHOLE, AskAboutCopies, Held, build_drop_commands
 from dwd.regions.replication.object_replicator import ASK_SECONDS, LOCAL_SECONDS
 from dwd.regions.replication.receiver import MERGES_AT_ONCE, find_entries
 from dwd.regions.replication.rollback.watermarks import Watermark
@@ -65,7 +65,7 @@ class Purge:
         """Deletes the local versions that the peer has deleted. Raises DwError if the purge must be retried."""
         view, name = self.meta.view, self.row.name
         settings = view.replication(name)
-        if (pact := view.pact(name)) and pact.state is not PactState.OPENING and settings.holds(self.peer):
+        if (pact := view.strong_config(name)) and pact.state is not PactState.OPENING and settings.holds(self.peer):
             await self._with_voter(pact).withdraw_unvoted(pact)
         if not (settings.holds(self.own) and settings.holds_all(self.peer)):
             return
@@ -126,7 +126,11 @@ class Purge:
         tombstones.
         """
         lowest = lowest_dot(self.own.number)
-        own = (entry for entry in page if region_of(entry.dot) == self.own.number and not is_displaced(entry.slot.name))
+        own = (
+            entry
+            for entry in page
+            if region_of(entry.dot) == self.own.number and not is_hidden_version(entry.slot.name)
+        )
         unsent = [entry for entry in own if entry.delivery is not Delivery.ACKNOWLEDGED and entry.dot != lowest]
         local = await find_entries(
             self.meta, self.row.name, (entry.slot for entry in unsent), deadline=self._new_deadline()
@@ -153,7 +157,7 @@ class Purge:
         ]
 
     async def _withdraw(self, copies: Iterable[Copy]) -> None:
-        for group, command in drops(self.meta.view, self.row.name, copies).items():
+        for group, command in build_drop_commands(self.meta.view, self.row.name, copies).items():
             await self.meta.shard(group, command, deadline=self._new_deadline())
 
     async def _compare(self) -> None:
@@ -179,7 +183,7 @@ class Purge:
             overruled = {
                 entry: held.dot for entry, held in pairs if held.has_overruled(entry) and not self._predates_peer(entry)
             }
-            if overruled and not self.meta.view.pact(self.row.name):
+            if overruled and not self.meta.view.strong_config(self.row.name):
                 await self._keep_conflicts_resolved(overruled)
 
     async def _keep_conflicts_resolved(self, overruled: Mapping[Sighting, Stamp]) -> None:
@@ -192,7 +196,7 @@ class Purge:
             self.meta, self.row.name, (entry.slot for entry in overruled), deadline=self._new_deadline()
         )
         unchanged = [entry for entry in overruled if entry.slot in local and local[entry.slot].changed == entry.changed]
-        records = [replace(entry, slot=replace(entry.slot, name=displaced_name(entry.dot))) for entry in unchanged]
+        records = [replace(entry, slot=replace(entry.slot, name=conflict_version_id(entry.dot))) for entry in unchanged]
         closed = [
             replace(local[entry.slot], slot=record.slot)
             for entry, (record, held) in zip(unchanged, await self._ask(records), strict=True)
@@ -202,7 +206,7 @@ class Purge:
 
     async def _ask(self, doubted: Sequence[Sighting]) -> Iterator[tuple[Sighting, Held]]:
         ask = AskAboutCopies(bucket=self.row.name, identity=self.identity, slots=tuple(entry.slot for entry in doubted))
-        return (await self.links.ask(self.peer, ask, deadline=self.clock.monotonic() + ASK_SECONDS)).paired(doubted)
+        return (await self.links.ask(self.peer, ask, deadline=self.clock.monotonic() + ASK_SECONDS)).pair_with(doubted)
 
     def _was_deleted(self, local: Sighting, remote: Held) -> bool:
         if remote.has_replacement:
@@ -224,7 +228,7 @@ class Purge:
         return entry.delivery is Delivery.ACKNOWLEDGED or sent_later
 
     async def _delete(self, gone: Sequence[Sighting]) -> None:
-        if pact := self.meta.view.pact(self.row.name):
+        if pact := self.meta.view.strong_config(self.row.name):
             # An initialized replica learns all deletions from votes. Other regions fail here until they are finalized.
             if self.meta.version(CONTROL_GROUP) >= DROP_COPIES_VERSION or not await self._is_founded(pact):
                 await self._withdraw(Copy(slot=entry.slot, changed=entry.changed, withdrawn=True) for entry in gone)
@@ -245,7 +249,7 @@ class Purge:
         if (
             entry.slot.name == NULL_VERSION
         ):  # `seen` is empty, so conflict strategies do not treat it as a client delete
-            tombstone = replace(tombstone, ruling=Ruling(winner=old.dated, seen=(), origin=dot))
+            tombstone = replace(tombstone, ruling=Ruling(winner=old.client_dot, seen=(), origin=dot))
         command = MergeRemote(
             bucket=row.name,
             key=entry.slot.key,

@@ -29,7 +29,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.records import Records
-from dwd.objects.old_disks import BEHIND, old_disks
+from dwd.objects.old_disks import BEHIND, old_disks_error
 from dwd.regions.membership.ports import UNKNOWN_METHOD, Ask, Audience, Links
 from dwd.regions.replication.lag import backlogs
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
@@ -71,16 +71,16 @@ class Watermark:
         in_uptime = any(span.from_unix_ms <= unix_ms <= span.until_unix_ms + SKEW_MS_MAX for span in self.uptimes)
         return in_uptime and changed <= self.delivered
 
-    def stopped_at(self, unix_ms: int) -> Watermark:
+    def with_stop_time(self, unix_ms: int) -> Watermark:
         """Returns a copy whose uptimes include the seconds before `unix_ms`, the time of a node's last log entry."""
         earlier = tuple(span for span in self.uptimes if span.from_unix_ms <= unix_ms)
         if not earlier or earlier[-1].until_unix_ms >= unix_ms:
             return self
         last = Uptime(from_unix_ms=max(earlier[-1].until_unix_ms, unix_ms - UNNOTED_MS_MAX), until_unix_ms=unix_ms)
-        noted = replace(self, uptimes=earlier).extended(last).uptimes
+        noted = replace(self, uptimes=earlier).with_uptime(last).uptimes
         return replace(self, uptimes=(*noted, *self.uptimes[len(earlier) :]))
 
-    def extended(self, latest: Uptime) -> Watermark:
+    def with_uptime(self, latest: Uptime) -> Watermark:
         """Returns a copy with one more uptime, merged with those that it overlaps."""
         earlier = [span for span in self.uptimes if span.until_unix_ms < latest.from_unix_ms]
         began = min(span.from_unix_ms for span in (latest, *self.uptimes[len(earlier) :]))
@@ -129,20 +129,20 @@ class Watermarks:
         self._started_alone = False
         links.serve(TellWatermark, self._answer)
 
-    def behind(self) -> dict[Region, Behind]:
+    def peers_ahead(self) -> dict[Region, Behind]:
         """Returns the peers that this region has to catch up with, according to the local control state."""
-        by_cluster = {record.name: record.value for record in self._behind.known(self._meta.view)}
+        by_cluster = {record.name: record.value for record in self._behind.read_local(self._meta.view)}
         return {peer: by_cluster[peer.cluster] for peer in self._federation().peers() if peer.cluster in by_cluster}
 
     def removed_while_behind(self) -> dict[Region, Behind]:
         """Returns the peers that were removed before this region had caught up with them."""
-        members = {peer.cluster for peer in self.behind()}
-        states = {row.name: row.value for row in self._behind.known(self._meta.view) if row.name not in members}
+        members = {peer.cluster for peer in self.peers_ahead()}
+        states = {row.name: row.value for row in self._behind.read_local(self._meta.view) if row.name not in members}
         return {peer: states[peer.cluster] for peer in self._federation().charter.regions if peer.cluster in states}
 
     async def require_purged(self, peer: Region, *, deadline: float) -> None:
         """Raises Unavailable geo.old_disks while this region may hold what others have deleted."""
-        if peer.number not in self._checked and not peer.witness and self.behind().get(peer) != Behind():
+        if peer.number not in self._checked and not peer.witness and self.peers_ahead().get(peer) != Behind():
             await self.check(peer, deadline=deadline)  # also after a failover of the peer has ended the purge early
         self._raise_if_behind(lambda state: not state.purged)
 
@@ -238,8 +238,8 @@ class Watermarks:
         stopped_unix_ms = self._meta.stopped_unix_ms()
 
         def change(stored: Watermark | None) -> Watermark:
-            previous = (stored or Watermark()).stopped_at(stopped_unix_ms)
-            return replace(previous.extended(uptime), number=previous.number + step)
+            previous = (stored or Watermark()).with_stop_time(stopped_unix_ms)
+            return replace(previous.with_uptime(uptime), number=previous.number + step)
 
         return await self._sent_watermarks.update(self._record_key(peer), change)
 
@@ -256,7 +256,7 @@ class Watermarks:
         await self._sent_watermarks.update(self._record_key(peer), change)
         await self._behind.put(peer.cluster, Behind(purged=True))
 
-    async def end(self, peer: Region, text: str, severity: Severity) -> None:
+    async def finish_catch_up(self, peer: Region, text: str, severity: Severity) -> None:
         """Ends catching up with the peer. The event comes first, so that a crash cannot lose its warning."""
         event = RecordEvent(kind="region.caught_up", text=text, severity=severity)
         await self._meta.control(event, deadline=self._new_deadline())
@@ -299,14 +299,14 @@ class Watermarks:
             heard = (
                 record.value if (record := await self._peer_watermarks.find(self._record_key(asker))) else Watermark()
             )
-        return WatermarkAnswer(heard=heard, behind=any(peer.number == asker.number for peer in self.behind()))
+        return WatermarkAnswer(heard=heard, behind=any(peer.number == asker.number for peer in self.peers_ahead()))
 
     async def _last_told(self, peer: Region) -> Watermark:
         return record.value if (record := await self._sent_watermarks.find(self._record_key(peer))) else Watermark()
 
     def _raise_if_behind(self, blocks: Callable[[Behind], bool]) -> None:
-        if peers := [peer for peer, state in self.behind().items() if blocks(state)]:
-            raise old_disks(self._federation().own, peers[0])
+        if peers := [peer for peer, state in self.peers_ahead().items() if blocks(state)]:
+            raise old_disks_error(self._federation().own, peers[0])
 
     def _record_key(self, peer: Region) -> str:
         """Returns a record key that names both clusters, because records survive a detach or a restore."""

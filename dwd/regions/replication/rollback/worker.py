@@ -86,7 +86,7 @@ class RollbackWatch:
             return Progress.IDLE
         for removed, unfinished in self._watermarks.removed_while_behind().items():
             await self._give_up(removed, unfinished, "removed")
-        behind, failures = self._watermarks.behind(), list[DwError]()
+        behind, failures = self._watermarks.peers_ahead(), list[DwError]()
 
         async def process_peer(peer: Region) -> None:
             state = self._peers.setdefault(peer.number, _PeerState())
@@ -103,7 +103,7 @@ class RollbackWatch:
 
         peers = () if federation.own.state is RegionState.REMOVED else federation.peers()
         await for_each_concurrent(peers, process_peer, at_once=len(peers))
-        self.idle_seconds = HURRY_SECONDS if self._watermarks.behind() else LOOK_SECONDS
+        self.idle_seconds = HURRY_SECONDS if self._watermarks.peers_ahead() else LOOK_SECONDS
         if failures:
             raise failures[0]
         return Progress.IDLE
@@ -149,9 +149,9 @@ class RollbackWatch:
     async def _purge(self, own: Region, peer: Region, heard: Watermark, state: _PeerState) -> None:
         await self._learn_strong_buckets(peer)
         await self._accounts.fetch(peer)
-        view, clashing = self._meta.view, await self._accounts.clashing()
+        view, clashing = self._meta.view, await self._accounts.find_name_clashes()
         for row in view.buckets():
-            identity = view.shared_bucket(row.name)
+            identity = view.shared_bucket_id(row.name)
             if (row.name, identity) in state.purged or readable_replication(view, row.name) is None:
                 continue
             purge = Purge(
@@ -175,13 +175,13 @@ class RollbackWatch:
         with suppress(DwError):  # what it has left is counted below
             await self._accounts.work()
         sums = await self._meta.read(SumAccounts(), deadline=self._clock.monotonic() + LOCAL_SECONDS)
-        if {account.name for account in sums.unsettled} - await self._accounts.clashing():
+        if {account.name for account in sums.unsettled} - await self._accounts.find_name_clashes():
             return False
         state.proof = state.proof or SyncCheck(since_unix_ms=self._clock.unix_ms())
-        return await self._anti_entropy.prove(own, peer, state.proof)
+        return await self._anti_entropy.advance_sync_check(own, peer, state.proof)
 
     async def _give_up(self, peer: Region, behind: Behind, what_happened: str) -> None:
-        others = [region.name for region in self._watermarks.behind() if region.number != peer.number]
+        others = [region.name for region in self._watermarks.peers_ahead() if region.number != peer.number]
         when = f" only after it has caught up with {first_few(others)}" if others else ""
         revived = "" if behind.purged else "Objects that were deleted or disposed of may be served again. "
         text = (
@@ -192,6 +192,6 @@ class RollbackWatch:
         await self._end(peer, text, Severity.WARNING)
 
     async def _end(self, peer: Region, text: str, severity: Severity = Severity.INFO) -> None:
-        await self._watermarks.end(peer, text, severity)
+        await self._watermarks.finish_catch_up(peer, text, severity)
         self._peers[peer.number] = _PeerState()
         _log.warning("catch-up ended", region=peer.name, why=text)

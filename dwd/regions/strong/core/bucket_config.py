@@ -7,10 +7,10 @@ from dataclasses import replace
 from dwd.base.errors import InvalidArgument
 from dwd.base.regions import FederationConfig, Region, RegionState
 from dwd.base.replication import Replication
-from dwd.base.strong_buckets import COPIES, PACTS_MAX, Pact, PactState, changing
+from dwd.base.strong_buckets import COPIES, PACTS_MAX, Pact, PactState, strong_changing_error
 
 
-def drafted(charter: FederationConfig, bucket: str, identity: int, settings: Replication) -> Pact:
+def build_config(charter: FederationConfig, bucket: str, identity: int, settings: Replication) -> Pact:
     """Returns the strong config for the next revision. A witness votes only to make the number of voters odd."""
     holders = tuple(region.number for region in charter.members() if settings.holds(region))
     witnesses = tuple(region.number for region in charter.members() if region.witness)
@@ -18,16 +18,16 @@ def drafted(charter: FederationConfig, bucket: str, identity: int, settings: Rep
     return Pact(bucket=bucket, identity=identity, era=charter.revision + 1, holders=holders, witnesses=tiebreaker)
 
 
-def opened(charter: FederationConfig, *, bucket: str, identity: int, settings: Replication) -> FederationConfig:
+def open_config(charter: FederationConfig, *, bucket: str, identity: int, settings: Replication) -> FederationConfig:
     """Adds the bucket's strong config to the federation config.
 
     Raises InvalidArgument, or Unavailable while the bucket's previous config is closing.
     """
-    if known := charter.pact_of(bucket, identity):
+    if known := charter.find_strong_config(bucket, identity):
         if known.state is PactState.CLOSING:
-            raise changing(bucket)
+            raise strong_changing_error(bucket)
         return charter
-    pact = drafted(charter, bucket, identity, settings)
+    pact = build_config(charter, bucket, identity, settings)
     if len(pact.holders) < COPIES:
         raise InvalidArgument(
             "geo.invalid_level",
@@ -42,15 +42,15 @@ def opened(charter: FederationConfig, *, bucket: str, identity: int, settings: R
     return replace(charter, pacts=(*charter.pacts, pact))
 
 
-def closed(charter: FederationConfig, *, bucket: str, identity: int) -> FederationConfig:
+def close_config(charter: FederationConfig, *, bucket: str, identity: int) -> FederationConfig:
     """Marks the bucket's config as closing. A config that is still opening has no writes, and is removed at once."""
-    pact = charter.pact_of(bucket, identity)
+    pact = charter.find_strong_config(bucket, identity)
     if pact is None:
         return charter
     return _with_state(charter, pact, None if pact.state is PactState.OPENING else PactState.CLOSING)
 
 
-def advanced(charter: FederationConfig, *, pact: Pact) -> FederationConfig:
+def advance_config(charter: FederationConfig, *, pact: Pact) -> FederationConfig:
     """Activates an opening config, or removes a closing one, unless it has changed. All regions must be ready."""
     return _with_state(charter, pact, PactState.ACTIVE if pact.state is PactState.OPENING else None)
 
@@ -65,7 +65,7 @@ def quorum(charter: FederationConfig, pact: Pact) -> int:
     return min(pact.majority, len(voters(charter, pact))) if pact.state is PactState.CLOSING else pact.majority
 
 
-def copies(charter: FederationConfig, pact: Pact, writer: Region) -> int:
+def required_copies(charter: FederationConfig, pact: Pact, writer: Region) -> int:
     """Returns how many regions, including the writer, must store the data of a write.
 
     Fenced regions do not count, but a fenced writer still needs a second region.
@@ -74,7 +74,7 @@ def copies(charter: FederationConfig, pact: Pact, writer: Region) -> int:
     return min(COPIES, 1 + len(others.intersection(pact.holders)))
 
 
-def survival(charter: FederationConfig, pact: Pact) -> tuple[bool, str]:
+def assess_region_loss(charter: FederationConfig, pact: Pact) -> tuple[bool, str]:
     """Returns whether the bucket survives the loss of one more region, and a description of what would happen."""
     available = _unfenced_voters(charter, pact)
     holders = sum(region.number in pact.holders for region in available)

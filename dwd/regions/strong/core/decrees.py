@@ -56,27 +56,29 @@ def is_chosen(majority: Sequence[KeyVote]) -> bool:
     return top.chosen == top.accepted or all(vote.promised == vote.accepted == top.accepted for vote in majority)
 
 
-def amended(decree: Decree, motion: Motion) -> Decree:
+def apply_proposal(decree: Decree, motion: Motion) -> Decree:
     """Returns the value after deciding the proposal. A rejection is recorded too, so the draft can be discarded."""
     if decree.is_done_with(motion.draft):
         return decree
-    outcome = judge(decree, motion)
+    outcome = evaluate_proposal(decree, motion)
     verdicts = (*decree.verdicts, DraftVerdict(draft=motion.draft, fate=outcome))
     floor = max((decree.floor, *(verdict.draft for verdict in verdicts[:-VERDICTS_MAX])))
     decree = replace(decree, verdicts=verdicts[-VERDICTS_MAX:], floor=floor)
-    if not changes(decree, motion):
+    if not would_change(decree, motion):
         return decree
     seen = vector_of((decree.dot, *decree.vector) if decree.dot else ())
     dot = max(motion.draft, next_dot(max(seen, default=0), NO_DOT, region_of(motion.draft)))
     return replace(decree, dot=dot, vector=seen, etag=motion.etag, draft=motion.draft)
 
 
-def changes(decree: Decree, motion: Motion) -> bool:
+def would_change(decree: Decree, motion: Motion) -> bool:
     """Returns whether the proposal would write or delete an object, given the key's current value."""
-    return refusal(judge(decree, motion)) is None and (motion.etag is not None or decree.etag is not None)
+    return outcome_error(evaluate_proposal(decree, motion)) is None and (
+        motion.etag is not None or decree.etag is not None
+    )
 
 
-def judge(decree: Decree, motion: Motion) -> Fate:
+def evaluate_proposal(decree: Decree, motion: Motion) -> Fate:
     """Returns the proposal's outcome for the key's current value. Preconditions follow RFC 9110 section 13.2.2."""
     if motion.withdrawn:
         return Fate.WITHDRAWN
@@ -90,7 +92,7 @@ def judge(decree: Decree, motion: Motion) -> Fate:
     return Fate.DONE_ON_OBJECT if names.isdisjoint(condition.if_none_match) else Fate.UNWANTED_MATCH
 
 
-def refusal(fate: Fate) -> DwError | None:
+def outcome_error(fate: Fate) -> DwError | None:
     """Returns the error that a shard would raise for this outcome, or None if the write took effect."""
     match fate:
         case Fate.DONE_ON_NOTHING | Fate.DONE_ON_OBJECT:

@@ -58,7 +58,7 @@ def _expire(rules: Any) -> dict[str, str]:
 
 
 def _share(rules: Any) -> dict[str, str] | None:
-    return cors.allowing_headers(rules, "GET", {"origin": "https://page.example"})
+    return cors.build_cors_headers(rules, "GET", {"origin": "https://page.example"})
 
 
 def _judge(policy: Any) -> None:

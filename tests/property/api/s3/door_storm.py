@@ -15,7 +15,7 @@ from dwd.api.s3.core.head import parse_head
 from dwd.api.s3.core.sigv4 import Claim, canonical_tail
 from dwd.base.errors import InvalidArgument
 from dwd.meta.core.control.commands import CreateUser
-from dwd.objects.s3protocol.dates import basic
+from dwd.objects.s3protocol.dates import format_sigv4_date
 from dwd.objects.s3protocol.encoding import decode, encode
 from dwd.objects.s3protocol.signing import ALGORITHM, UNSIGNED_PAYLOAD, signature, signing_key, string_to_sign
 from tests.property.api.s3.documents import DOCUMENTS
@@ -93,7 +93,7 @@ def _asked(garbler: Garbler, told: list[str]) -> tuple[str, str, bytes]:
 
 def _signed(method: str, target: str, headers: dict[str, str], length: int) -> bytes:
     """The head, all of it signed as the server reads it."""
-    stamp = basic(CLOCK.unix_ms() // 1_000)
+    stamp = format_sigv4_date(CLOCK.unix_ms() // 1_000)
     said = {"host": "s3", "x-amz-date": stamp, "x-amz-content-sha256": UNSIGNED_PAYLOAD, **headers}
     claim = Claim(
         access_key=ACCESS_KEY,

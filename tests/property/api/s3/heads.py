@@ -11,13 +11,13 @@ from dwd.api.s3.core.attributes import read_attributes_query
 from dwd.api.s3.core.bucket_access import ownership_of_headers
 from dwd.api.s3.core.head import RequestHead, parse_head
 from dwd.api.s3.core.listing import read_buckets_query, read_list_query
-from dwd.api.s3.core.object_headers import check_offered, read_object_headers, response_overrides
+from dwd.api.s3.core.object_headers import read_object_headers, reject_unsupported_headers, response_overrides
 from dwd.api.s3.core.payload import plan_payload
 from dwd.api.s3.core.ranges import parse_copy_range, parse_range
 from dwd.api.s3.core.routing import route
 from dwd.api.s3.core.sigv2 import is_query_signed, read_query_claim, verify_query
 from dwd.api.s3.core.sigv4 import read_claim, verify
-from dwd.api.s3.core.storage_classes import wanted_class
+from dwd.api.s3.core.storage_classes import parse_storage_class
 from dwd.api.s3.core.tagging import header_tags
 from dwd.api.s3.core.versions import read_versions_query
 from dwd.objects.s3protocol.signing import UNSIGNED_PAYLOAD
@@ -131,22 +131,22 @@ READERS: tuple[Callable[[RequestHead], Any], ...] = (
     lambda head: plan_payload(head.headers, head.headers.get("x-amz-content-sha256", "")),
     lambda head: encryption.wanted_encryption(head.headers, secure=True),
     lambda head: copy_source.read_copy_source(head.headers, secure=True),
-    lambda head: conditions.delete_condition(head.headers, version="v"),
-    lambda head: object_lock.header_lock(head.headers, 0),
+    lambda head: conditions.parse_delete_condition(head.headers, version="v"),
+    lambda head: object_lock.parse_lock_headers(head.headers, 0),
     lambda head: parse_range(head.headers.get("range")),
     lambda head: parse_copy_range(head.headers.get("x-amz-copy-source-range")),
     *(
         lambda head, read=read: read(head.headers)
         for read in (
             read_object_headers,
-            check_offered,
+            reject_unsupported_headers,
             read_acl_headers,
             read_attributes_query,
             ownership_of_headers,
-            wanted_class,
+            parse_storage_class,
             header_tags,
             conditions.read_conditions,
-            conditions.write_precondition,
+            conditions.parse_write_condition,
             copy_source.replaces_metadata,
             parameters.object_size,
             uploads.upload_checksum,

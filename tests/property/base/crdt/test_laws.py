@@ -12,7 +12,7 @@ from dwd.base.crdt.clock import REGION_ID_MAX, dot_at, next_dot, region_of
 from dwd.base.crdt.merkle import digest_of
 from dwd.base.crdt.notes import edit_notes
 from dwd.base.crdt.register import Register, displaces, merge, overwrite
-from dwd.base.crdt.resolutions import expire, overrule
+from dwd.base.crdt.resolutions import build_resolution, expire
 from dwd.base.ids import RegionId, Stamp
 
 REGIONS = st.integers(0, 2)
@@ -57,7 +57,7 @@ class Regions:
         if verb == "merge":
             self.merge(here, there)
         elif verb != "edit":
-            made = {"rule": overrule(old, dot), "expire": expire(old, dot)}
+            made = {"rule": build_resolution(old, dot), "expire": expire(old, dot)}
             self.held[here] = made.get(verb) or overwrite(old, dot, deleted=verb == "delete")
             self.latest = self.latest if verb in made else max(self.latest, dot)
             self.ancestors[dot] = {old.dot, *self.ancestors[old.dot]}

@@ -68,7 +68,7 @@ class Story:
 
     def held(self, region: RegionId) -> dict[int, SharedEntry]:
         key = self._key.encode()
-        rows = self._shards[region].reader.inside(
+        rows = self._shards[region].reader.run_in_transaction(
             lambda reader: list(reader.rows(_OF_KEY, (leaf_of(key), key))), index_min=LogIndex(0)
         )
         return {entry.slot.name: entry for entry in map(entries.entry_of, rows)}
@@ -113,7 +113,9 @@ class Story:
         for one in shard.ask(ConflictsPage(bucket="b", prefix=self._key)).records:
             if (keep := plan_for(one, PRIORITY, self._charter, Versioning.OFF).keep) is Keep.LOSER:
                 shard.send(
-                    CloseConflict(**self._where, dot=one.loser.dot, seen=one.seen, keep=keep, who="", automatic=True)
+                    CloseConflict(
+                        **self._where, dot=one.loser.dot, seen=one.current_stamp, keep=keep, who="", automatic=True
+                    )
                 )
                 return True
         return False
@@ -126,7 +128,7 @@ def test_rulings_end_lose_nothing_and_bring_nothing_back(shards: dict[RegionId, 
         assert story.comes_to_rest(), seed
         held, latest = story.held(REGIONS[0]), max(story.changes)
         current = held[NULL_VERSION]
-        assert current.register.dated == latest, f"{seed}: a ruling beat a client"
+        assert current.register.client_dot == latest, f"{seed}: a ruling beat a client"
         assert current.etag not in story.removed, f"{seed}: what a client removed is back"
         assert current.etag or not story.changes[latest], f"{seed}: the key is gone, although it was written last"
         kept = {"", *story.removed, *(entry.etag for entry in held.values())}

@@ -68,7 +68,7 @@ async def live(happenings: list[Event], seed: int) -> None:
     cancelled = False
     for delay, what, number in happenings:
         await asyncio.sleep(delay)
-        if what == "cancel" and not cluster.job(job).over:
+        if what == "cancel" and not cluster.job(job).is_finished:
             cancelled = True
         strike(cluster, job, what, number)
     cluster.cut_off.clear()

@@ -26,21 +26,21 @@ events = st.lists(st.one_of(words, views, st.tuples(nodes, addresses)), max_size
 @given(events)
 def test_hints_stay_bounded_and_never_go_back(told: list[Hint | dict[NodeId, str] | tuple[NodeId, str]]) -> None:
     hints, members = Hints(OWN), {OWN: "own:1"}
-    hints.follow(members)
+    hints.set_committed(members)
     for event in told:
-        before = {hint.node: hint for hint in hints.heard()}
+        before = {hint.node: hint for hint in hints.list_hints()}
         if isinstance(event, Hint):
             hints.learn(event)
         elif isinstance(event, dict):
             members = event
-            hints.follow(event)
+            hints.set_committed(event)
         else:
-            hints.suspect(*event)
-        kept = {hint.node: hint for hint in hints.heard()}
+            hints.add_reported_address(*event)
+        kept = {hint.node: hint for hint in hints.list_hints()}
         assert kept.keys() <= members.keys() - {OWN}
         assert all(hint.order >= before[node].order for node, hint in kept.items() if node in before)
         for node in members:
-            assert len(hints.places(node)) <= 2 + LEADS_MAX
+            assert len(hints.list_addresses(node)) <= 2 + LEADS_MAX
             said = {members[node], *([kept[node].address] if node in kept else [])}
             assert hints.address(node) in said, "only control and the node itself are believed"
 
@@ -48,7 +48,7 @@ def test_hints_stay_bounded_and_never_go_back(told: list[Hint | dict[NodeId, str
 @given(st.permutations([Hint(node=NodeId(2), address=f"h{a}:1", incarnation=i) for i in (1, 2, 3) for a in (1, 2)]))
 def test_the_order_of_words_does_not_matter(told: list[Hint]) -> None:
     hints = Hints(OWN)
-    hints.follow({OWN: "own:1", NodeId(2): "h9:1"})
+    hints.set_committed({OWN: "own:1", NodeId(2): "h9:1"})
     for word in told:
         hints.learn(word)
     assert hints.address(NodeId(2)) == "h2:1"

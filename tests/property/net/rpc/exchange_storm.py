@@ -87,11 +87,11 @@ class Doubler:
                 case 0:
                     stream.answer(call, [call.request, call.request])
                 case 1:
-                    stream.carry_out(call, partial(self._later, call))
+                    stream.respond_in_task(call, partial(self._later, call))
                 case 2:
                     asyncio.get_running_loop().call_soon(stream.answer, call, [call.request, call.request])
                 case _:
-                    stream.carry_out(call, self._fail)
+                    stream.respond_in_task(call, self._fail)
 
     async def _later(self, call: Call[memoryview]) -> Pieces:
         for _ in range(self._dice.randrange(5)):

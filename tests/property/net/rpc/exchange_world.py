@@ -173,7 +173,7 @@ class World:
         """A message reaches the server: in order, or not; once, or twice."""
         if not self.there or self.over:
             return
-        if not self.serving.listening:
+        if not self.serving.can_read:
             return
         at = first % len(self.there) if second % 17 == 0 else 0
         message = self.there[at] if second % 19 == 0 else self.there.pop(at)
@@ -182,7 +182,7 @@ class World:
 
     def invent(self, first: int, second: int) -> None:
         """A request comes that nobody asked."""
-        if self.serving.listening and not self.over and second % 8 == 0:
+        if self.serving.can_read and not self.over and second % 8 == 0:
             self.hostile = True
             self.take_in([(first, second % 4)] * (1 + first % 2))
 
@@ -261,7 +261,7 @@ class World:
         for correlation, answer in message:
             waiting = self.open.get(correlation)
             try:
-                asked = self.asking.answered(correlation, answer.size)
+                asked = self.asking.match_response(correlation, answer.size)
             except Corrupt:
                 assert self.hostile, "an honest peer is cut off"
                 self.break_off(0, 0)
@@ -346,7 +346,7 @@ class World:
         held = self.serving.held_bytes
         assert held >= 0
         waits = self.started != self.received
-        assert not self.serving.listening or (not waits and held < SERVE_WINDOW), "more is read than there is room for"
+        assert not self.serving.can_read or (not waits and held < SERVE_WINDOW), "more is read than there is room for"
         if not (self.calls or self.answers or self.unsent or self.started != self.received):
             assert held == 0
             assert self.serving.open_calls == 0

@@ -8,7 +8,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from dwd.objects.access.context import VALUE_CHARS_MAX
-from dwd.objects.access.patterns import Pattern, parts_of
+from dwd.objects.access.patterns import Pattern, split_pattern
 
 LETTERS = "ab"
 patterns = st.text(alphabet=LETTERS + "*?", max_size=12)
@@ -35,12 +35,12 @@ def matches(pattern: str, text: str) -> bool:
 @example("a*a", "a")
 @example("?", "")
 def test_a_pattern_matches_what_the_definition_says(pattern: str, text: str) -> None:
-    assert Pattern(parts_of(pattern)).matches(text) == matches(pattern, text)
+    assert Pattern(split_pattern(pattern)).matches(text) == matches(pattern, text)
 
 
 @given(patterns, texts)
 def test_a_shortcut_stands_for_the_whole_pattern(pattern: str, text: str) -> None:
-    made = Pattern(parts_of(pattern))
+    made = Pattern(split_pattern(pattern))
     if made.exact is not None:
         assert (text == made.exact) == matches(pattern, text)
     if made.prefix is not None:
@@ -49,12 +49,12 @@ def test_a_shortcut_stands_for_the_whole_pattern(pattern: str, text: str) -> Non
 
 @given(st.lists(texts, max_size=6), texts)
 def test_whatever_stands_for_a_star_matches(between: list[str], text: str) -> None:
-    assert Pattern(parts_of("*".join([text, *between]))).matches("bb".join([text, *between]))
+    assert Pattern(split_pattern("*".join([text, *between]))).matches("bb".join([text, *between]))
 
 
 def test_hostile_patterns_end_when_nothing_matches() -> None:
     """What takes a backtracking matcher longer than the universe has been there."""
     text = "a" * VALUE_CHARS_MAX
-    assert not Pattern(parts_of("*a" * 500 + "b")).matches(text)
-    assert not Pattern(parts_of("*a?" * 16 + "*b*")).matches(text)
-    assert Pattern(parts_of("*a" * VALUE_CHARS_MAX)).matches(text)
+    assert not Pattern(split_pattern("*a" * 500 + "b")).matches(text)
+    assert not Pattern(split_pattern("*a?" * 16 + "*b*")).matches(text)
+    assert Pattern(split_pattern("*a" * VALUE_CHARS_MAX)).matches(text)

@@ -17,7 +17,7 @@ from dwd.base.errors import NotFound
 from dwd.base.ids import GroupId, NodeId
 from dwd.meta.core.control.rows import Domain
 from dwd.net.pki.authority import Authority, create_authority
-from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.pki.peers import Peer
 from dwd.net.rpc.channels import Channels
 from dwd.net.rpc.server import RpcServer
@@ -34,7 +34,7 @@ CLOSED = "127.0.0.1:1"
 
 
 def node_credential(authority: Authority, number: int) -> Credential:
-    made = request_certificate()
+    made = generate_key_and_csr()
     certificate = authority.sign_node(made.request, NodeId(number), clock=CLOCK, names=("127.0.0.1",))
     return Credential(
         cluster_id=authority.cluster_id, authority=authority.certificate, certificate=certificate, key=made.key

@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from dwd.api.admin.rpc.middleware.calls import call_of, describe
+from dwd.api.admin.rpc.middleware.calls import build_request, populate_request
 from dwd.api.admin.rpc.servicer import AdminServicer
 from dwd.base.errors import PermissionDenied
 from dwd.features.audit.retention.guard import guard_audit_archive
 from dwd.meta.core.control.rows import Role
 from dwd.net.middleware.request import Effect, Interface, Request
-from dwd.net.rpc.guard import calling
+from dwd.net.rpc.guard import bind_caller
 from dwd.pb.admin.v1 import admin_pb2, jobs_pb2, lifecycle_pb2, settings_pb2
 from tests.unit.api.admin.settings.desk import opened, operator, wishing
 
@@ -43,7 +43,7 @@ async def test_settings_of_oversight_are_neither_set_nor_rolled_back_by_an_opera
 @pytest.mark.parametrize("wish", [{"paused": True}, {"pace": 0.0}])
 async def test_workers_of_oversight_are_not_held_back_by_an_operator(wish: dict[str, Any]) -> None:
     context: Any = SimpleNamespace(role_of=lambda _: Role.OPERATOR)
-    with calling(operator("otto")), pytest.raises(PermissionDenied, match=r"siem\.courier"):
+    with bind_caller(operator("otto")), pytest.raises(PermissionDenied, match=r"siem\.courier"):
         await AdminServicer(context).SetWorker(admin_pb2.SetWorkerRequest(name="siem.courier", **wish), context)
 
 
@@ -71,8 +71,8 @@ def test_operator_keeps_the_sealed_trail_sound_and_cannot_read_it(
     method: str, message: Any, *, operators_may: bool
 ) -> None:
     for role, may in (("operator", operators_may), ("admin", True)):
-        request = call_of(Request(door=Interface.GRPC, role=role), method)
-        describe(request, message)
+        request = build_request(Request(door=Interface.GRPC, role=role), method)
+        populate_request(request, message)
         assert passes(request) == may
 
 

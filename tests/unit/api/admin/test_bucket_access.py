@@ -13,7 +13,7 @@ from dwd.api.admin.context import OPERATOR
 from dwd.api.admin.rpc.bucket_access import BucketAccessServicer
 from dwd.base.errors import DwError
 from dwd.meta.core.control.commands import CreateUser
-from dwd.net.rpc.guard import calling
+from dwd.net.rpc.guard import bind_caller
 from dwd.objects.values import Caller
 from dwd.pb.admin.v1 import access_pb2 as pb
 from tests.support.fakes.meta_nodes import CLOCK, soon
@@ -68,7 +68,7 @@ async def test_access_is_explained_shown_and_set_for_new_buckets(tmp_path: Path)
         assert [(one.grantee, one.permission) for one in shown.granted] == [("ann", "FULL_CONTROL")]
 
         assert not (await service.GetNewBuckets(pb.GetNewBucketsRequest(), NOBODY)).classic
-        with calling(operator("ann")):
+        with bind_caller(operator("ann")):
             await service.SetNewBuckets(pb.NewBuckets(classic=True), NOBODY)
         assert (await service.GetNewBuckets(pb.GetNewBucketsRequest(), NOBODY)).classic
         await node.service.create_bucket(ANN, "open", deadline=soon())

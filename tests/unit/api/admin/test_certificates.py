@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from dwd.api.admin.context import CertificateStatus
-from dwd.api.admin.rpc.status import certificate_alarms, certificate_info, is_urgent
+from dwd.api.admin.rpc.status import certificate_alarms, certificate_info, has_urgent_expiry
 from dwd.net.pki.renewal import Life
 from dwd.pb.admin.v1 import admin_pb2 as pb
 
@@ -36,7 +36,7 @@ def test_a_certificate_is_told_as_the_node_knows_it() -> None:
 )
 def test_the_end_of_a_certificate_is_told_in_time(days: float, told: list[str]) -> None:
     assert certificate_alarms([node(days, "why")], [], NOW_MS) == told
-    assert is_urgent([node(days)], []) is (days < 7)
+    assert has_urgent_expiry([node(days)], []) is (days < 7)
 
 
 def test_a_node_that_does_not_answer_alarms_nobody() -> None:

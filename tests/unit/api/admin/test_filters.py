@@ -45,7 +45,7 @@ FILTERS = AuditFilters(History(), ["s3:CreateBucket", "s3:UploadPart"])
     ],
 )
 async def test_audit_filter_is_spelled_as_records_are(field: str, typed: str, meant: str) -> None:
-    assert await FILTERS.checked(Query(**{field: typed})) == Query(**{field: meant})
+    assert await FILTERS.normalize(Query(**{field: typed})) == Query(**{field: meant})
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,7 @@ async def test_audit_filter_is_spelled_as_records_are(field: str, typed: str, me
 )
 async def test_audit_filter_is_refused_when_it_can_match_nothing(typed: str) -> None:
     with pytest.raises(InvalidArgument, match="cannot_match"):
-        await FILTERS.checked(Query(**dict([typed.split("=")])))
+        await FILTERS.normalize(Query(**dict([typed.split("=")])))
 
 
 def test_matchers_are_spelled_as_alerts_are() -> None:

@@ -23,7 +23,7 @@ from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.net.keys.keyring import decrypt_keyring, new_keyring
 from dwd.net.keys.node_encryption import NodeKeyPair, new_key_pair
 from dwd.net.pki.authority import create_authority, encrypt_authority_key
-from dwd.net.pki.credentials import request_certificate
+from dwd.net.pki.credentials import generate_key_and_csr
 from dwd.net.pki.peers import PeerKind, parse_identity
 from dwd.net.pki.tokens import JoinToken, decode_token
 from dwd.net.rpc.calls import call
@@ -50,7 +50,7 @@ class Machine:
         return JoiningNode(
             node=NodeId(self.number),
             name=self.name,
-            request=request_certificate().request,
+            request=generate_key_and_csr().request,
             sealing_key=self.sealing.public,
             domain=Domain(zone="z"),
             addresses=NodeAddresses(grpc=f"127.0.0.1:{self.number}", s3="", admin=""),

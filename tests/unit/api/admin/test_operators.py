@@ -22,7 +22,7 @@ from dwd.meta.core.control.rows import OperatorRow, Role, Standing
 from dwd.net.keys.keyring import new_keyring
 from dwd.net.middleware.request import Effect, Interface, Request
 from dwd.net.pki.authority import Authority, create_authority, encrypt_authority_key
-from dwd.net.pki.credentials import KeyRequest, request_certificate
+from dwd.net.pki.credentials import KeyRequest, generate_key_and_csr
 from dwd.net.pki.peers import Peer, PeerKind, parse_identity
 from tests.support.fakes.meta_group import CLUSTER
 from tests.unit.api.admin.conftest import CLOCK
@@ -129,7 +129,7 @@ async def added(context: Any, wanted: KeyRequest, name: str = "ann") -> operator
 async def test_added_operator_is_known_by_its_key_and_lasts_as_long_as_the_settings_say(
     context: Any, control: Control
 ) -> None:
-    issued = await added(context, request_certificate())
+    issued = await added(context, generate_key_and_csr())
     peer = caller(issued)
     (command,) = control.proposed
     assert (command.key, command.expires_unix_ms, command.replace) == (peer.key, peer.expires_unix_ms, False)
@@ -138,19 +138,19 @@ async def test_added_operator_is_known_by_its_key_and_lasts_as_long_as_the_setti
 
 
 async def test_operator_whose_certificate_ran_out_is_added_anew(context: Any, control: Control) -> None:
-    await added(context, request_certificate())
+    await added(context, generate_key_and_csr())
     assert not control.proposed[-1].replace
-    await added(context, request_certificate())
+    await added(context, generate_key_and_csr())
     assert not control.proposed[-1].replace, "control refuses to replace one who can still call"
     control.rows["ann"] = replace(control.rows["ann"], expires_unix_ms=CLOCK.unix_ms() - 1)
-    await added(context, request_certificate())
+    await added(context, generate_key_and_csr())
     assert control.proposed[-1].replace
 
 
 async def test_nothing_is_proposed_that_older_daemons_do_not_know(context: Any, control: Control) -> None:
     control.active = VERSION - 1
     with pytest.raises(Conflict) as caught:
-        await added(context, request_certificate())
+        await added(context, generate_key_and_csr())
     assert caught.value.code == "meta.version_needed"
     assert not control.proposed
 
@@ -158,7 +158,7 @@ async def test_nothing_is_proposed_that_older_daemons_do_not_know(context: Any, 
 async def test_version_that_all_nodes_know_is_waited_for(context: Any, control: Control) -> None:
     control.active, control.nodes = VERSION - 1, (SimpleNamespace(version_newest=VERSION),)
     async with asyncio.timeout(10), asyncio.TaskGroup() as group:
-        adding = group.create_task(added(context, request_certificate()))
+        adding = group.create_task(added(context, generate_key_and_csr()))
         await asyncio.sleep(0)
         assert not control.proposed
         control.active = VERSION
@@ -166,34 +166,34 @@ async def test_version_that_all_nodes_know_is_waited_for(context: Any, control: 
 
 
 async def test_renewal_is_for_the_key_that_calls(context: Any, control: Control) -> None:
-    wanted = request_certificate()
+    wanted = generate_key_and_csr()
     peer = caller(await added(context, wanted))
     renewed = await operators.renew_operator(context, peer, wanted.request)
     assert caller(renewed).key == peer.key
     with pytest.raises(InvalidArgument):
-        await operators.renew_operator(context, peer, request_certificate().request)
+        await operators.renew_operator(context, peer, generate_key_and_csr().request)
     assert [type(command) for command in control.proposed] == [AddOperator, RenewOperator]
 
 
 async def test_issuing_is_for_this_node_itself(context: Any) -> None:
     other = replace(NODE, node_id=NodeId(2))
     with pytest.raises(PermissionDenied):
-        await operators.issue_operator(context, other, "ann", "admin", request_certificate().request)
+        await operators.issue_operator(context, other, "ann", "admin", generate_key_and_csr().request)
 
 
 async def test_issued_operator_keeps_its_role_and_its_former_key_is_replaced(context: Any, control: Control) -> None:
-    await added(context, request_certificate())
-    issued = await operators.issue_operator(context, NODE, "ann", "", request_certificate().request)
+    await added(context, generate_key_and_csr())
+    issued = await operators.issue_operator(context, NODE, "ann", "", generate_key_and_csr().request)
     assert issued.row.role is Role.AUDITOR
     assert control.proposed[-1].replace
     assert control.proposed[-1].added_by.startswith("dwd operator-issue on node")
     with pytest.raises(InvalidArgument):
-        await operators.issue_operator(context, NODE, "nobody", "", request_certificate().request)
+        await operators.issue_operator(context, NODE, "nobody", "", generate_key_and_csr().request)
 
 
 async def test_scope_needs_every_node_and_outlives_a_lost_key(context: Any, control: Control) -> None:
     async def add() -> None:
-        request = request_certificate().request
+        request = generate_key_and_csr().request
         await operators.add_operator(context, "ann", Role.OPERATOR, request, added_by="x", buckets=["team-*"])
 
     with pytest.raises(Conflict, match="does not enforce scopes"):
@@ -201,7 +201,7 @@ async def test_scope_needs_every_node_and_outlives_a_lost_key(context: Any, cont
     assert not control.rows
     control.active = scopes.VERSION
     await add()
-    key = (await operators.issue_operator(context, NODE, "ann", "", request_certificate().request)).row.key
+    key = (await operators.issue_operator(context, NODE, "ann", "", generate_key_and_csr().request)).row.key
 
     def may(action: str, effect: Effect, bucket: str, target: str = "") -> bool:
         request = Request(door=Interface.GRPC, who="operator/ann", certificate=key.hex(), action=action, effect=effect)
@@ -221,13 +221,13 @@ async def test_scope_needs_every_node_and_outlives_a_lost_key(context: Any, cont
 async def test_operator_gets_a_day_when_control_does_not_answer_and_the_key_is_as_it_was(
     context: Any, control: Control
 ) -> None:
-    wanted = request_certificate()
+    wanted = generate_key_and_csr()
     await added(context, wanted)
     control.refusal = Unavailable("meta.no_quorum", "nobody leads")
     issued = await operators.issue_operator(context, NODE, "ann", "", wanted.request)
     left_ms = caller(issued).expires_unix_ms - CLOCK.unix_ms()
     assert 0 < left_ms <= DAY_MS
-    for request, standing in ((request_certificate(), Standing.ENABLED), (wanted, Standing.DISABLED)):
+    for request, standing in ((generate_key_and_csr(), Standing.ENABLED), (wanted, Standing.DISABLED)):
         control.rows["ann"] = replace(control.rows["ann"], standing=standing)
         with pytest.raises(Unavailable):
             await operators.issue_operator(context, NODE, "ann", "", request.request)
@@ -273,7 +273,7 @@ async def confined(context: Any, wanted: KeyRequest, *buckets: str) -> bytes:
 
 @pytest.mark.parametrize(("first", "second"), [(["ours"], ["theirs"]), (["ours"], []), ([], ["theirs"])])
 async def test_adding_an_operator_again_changes_no_scope(context: Any, first: list[str], second: list[str]) -> None:
-    wanted = request_certificate()
+    wanted = generate_key_and_csr()
     key = await confined(context, wanted, *first)
     with pytest.raises(Conflict, match="a different bucket scope"):
         await confined(context, wanted, *second)
@@ -282,9 +282,9 @@ async def test_adding_an_operator_again_changes_no_scope(context: Any, first: li
 
 
 async def test_revoked_operator_comes_back_with_the_scope_and_an_admin_has_none(context: Any, control: Control) -> None:
-    await confined(context, request_certificate(), "ours")
+    await confined(context, generate_key_and_csr(), "ours")
     await operators.revoke_operator(context, "ann", by="x")
-    wanted = request_certificate()
+    wanted = generate_key_and_csr()
     key = (await operators.issue_operator(context, NODE, "ann", "", wanted.request)).row.key
     assert scopes.scope_of(context.meta.view, "ann", key) == ("ours",)
     await operators.issue_operator(context, NODE, "ann", "admin", wanted.request)

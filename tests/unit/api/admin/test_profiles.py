@@ -99,16 +99,16 @@ async def test_auto_is_explained_for_a_cluster_that_is_imagined() -> None:
 async def test_the_clusters_tier_decides_for_buckets_that_name_none() -> None:
     cluster = Cluster(bucket("b", Policy()), devices=9)
     asked = service(cluster)
-    assert profiles.stored_as(cluster, Policy()) == "rs-4-2"  # type: ignore[arg-type]
+    assert profiles.resolve_scheme(cluster, Policy()) == "rs-4-2"  # type: ignore[arg-type]
     cluster.settings["blocks.tier"] = "high-stakes"
-    assert profiles.stored_as(cluster, Policy()) == "rs-6-3"  # type: ignore[arg-type]
-    assert profiles.stored_as(cluster, Policy(tier=Tier.INDIVIDUAL)) == "rs-4-1"  # type: ignore[arg-type]
+    assert profiles.resolve_scheme(cluster, Policy()) == "rs-6-3"  # type: ignore[arg-type]
+    assert profiles.resolve_scheme(cluster, Policy(tier=Tier.INDIVIDUAL)) == "rs-4-1"  # type: ignore[arg-type]
     told = await asked.ExplainProfile(pb.ExplainProfileRequest(what="b"), None)
     assert (told.tier, "tier high-stakes (cluster default)" in told.reasons[0]) == ("", True)
 
 
 async def test_what_a_bucket_is_stored_as_is_not_known_before_there_is_a_layout() -> None:
     cluster = Cluster(devices=0)
-    assert profiles.stored_as(cluster, Policy()) == ""  # type: ignore[arg-type]
+    assert profiles.resolve_scheme(cluster, Policy()) == ""  # type: ignore[arg-type]
     with pytest.raises(Unavailable):
         await service(cluster).ListProfiles(pb.ListProfilesRequest(), None)

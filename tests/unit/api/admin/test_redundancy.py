@@ -69,16 +69,16 @@ UP = (Survival(group=ONE, rows_tell=True), Survival(group=TWO, rows_tell=True))
 
 async def test_rows_tell_when_every_device_is_up() -> None:
     found = await asked(ROWS, *UP)
-    assert (found.unknown, found.promised, found.blocks, found.holding) == ("", 2, 17, 14)
-    assert found.less() == [(1, 3)]
+    assert (found.unknown, found.promised, found.blocks, found.protected_blocks) == ("", 2, 17, 14)
+    assert found.list_underprotected() == [(1, 3)]
     assert found.stored is not None
     assert found.stored.total() == 17
 
 
 async def test_walks_tell_of_shards_whose_devices_are_down() -> None:
     found = await asked(ROWS, UP[0], Survival(group=TWO, counts={2: 1, 0: 3, -1: 1}, age_seconds=5.0))
-    assert (found.blocks, found.holding, found.age_seconds) == (17, 11, 5.0)
-    assert found.less() == [(-1, 1), (0, 3), (1, 2)]
+    assert (found.blocks, found.protected_blocks, found.age_seconds) == (17, 11, 5.0)
+    assert found.list_underprotected() == [(-1, 1), (0, 3), (1, 2)]
 
 
 @pytest.mark.parametrize(

@@ -21,9 +21,9 @@ from dwd.meta.core.control.job_rows import JobPlan, JobWish, plan_hash
 from dwd.meta.core.control.rows import Role, ScopeAccess, TokenRole, TokenScope
 from dwd.meta.core.versions import OLDEST
 from dwd.meta.jobs.store import JobStore
-from dwd.net.keys.api_tokens import id_of, is_word_of
+from dwd.net.keys.api_tokens import id_of, matches_token_digest
 from dwd.net.pki.peers import Peer, PeerKind
-from dwd.net.rpc.guard import calling
+from dwd.net.rpc.guard import bind_caller
 from dwd.pb.admin.v1 import jobs_pb2 as pb
 from tests.support.fakes.meta_nodes import CLOCK, running, soon
 
@@ -52,8 +52,8 @@ async def test_token_acts_as_the_first_administrator_and_only_its_digest_is_kept
     row, word = await create(admin, scopes=(PHOTOS,))
     assert (row.role, row.user, row.scopes) == (TokenRole.WRITER, "root", (PHOTOS,))
     assert id_of(word) == row.token
-    assert is_word_of(word, row.digest)
-    assert not is_word_of(word[:-1] + "!", row.digest)
+    assert matches_token_digest(word, row.digest)
+    assert not matches_token_digest(word[:-1] + "!", row.digest)
     assert word.removeprefix(row.token) not in repr(row)
     assert tokens.state_of(row, CLOCK.unix_ms()) == "active"
     assert tokens.state_of(row, row.expires_unix_ms) == "expired"
@@ -78,7 +78,7 @@ async def test_revoked_token_sees_no_more_of_a_job_that_it_watches(admin: Any) -
     admin.deadline = lambda _seconds=0: soon()
     admin.role_of = partial(tokens.role_of_bearer, admin.meta.view)
     bearer = Peer(kind=PeerKind.BEARER, name=row.token, node_id=None, expires_unix_ms=row.expires_unix_ms)
-    with calling(bearer):
+    with bind_caller(bearer):
         async with aclosing(JobsServicer(admin).WatchJob(pb.WatchJobRequest(job=job_name(job)), UNUSED)) as told:
             assert (await anext(told)).state == "queued"
             await tokens.revoke_token(admin, row.token, by="operator/op")

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from dwd.api.admin.rpc.why_snapshot import snapshot_of, with_pending
+from dwd.api.admin.rpc.why_snapshot import add_pending_changes, snapshot_of
 from dwd.api.admin.why import block, device, find, group, node, shard
 from dwd.api.admin.why.explanation import Explanation, Reason
 from dwd.api.admin.why.snapshot import ClusterSnapshot, GroupSnapshot
@@ -196,12 +196,12 @@ def control_with(**settings: str) -> Any:
 
 def test_node_is_told_with_settings_that_are_not_in_effect_and_with_autopilot() -> None:
     behind = [settings_pb2.SettingOnNode(node="n2", behind=["heal.pace"], why="its copy is old")]
-    found = with_pending(seen(**DEAD), behind, control_with(autopilot__enabled="on"), (), NOW_MS)
+    found = add_pending_changes(seen(**DEAD), behind, control_with(autopilot__enabled="on"), (), NOW_MS)
     text = told(of_node(found))
     assert "setting heal.pace waits for n2 to apply it: its copy is old" in text
     assert "autopilot waits for its turn to remove n2: its grace period ends at 1970-01-02" in text
     assert node.explain(found, found.nodes[0]).reasons == ()
-    assert "autopilot" not in told(of_node(with_pending(seen(**DEAD), (), control_with(), (), NOW_MS)))
+    assert "autopilot" not in told(of_node(add_pending_changes(seen(**DEAD), (), control_with(), (), NOW_MS)))
 
 
 def test_cluster_names_few_groups_when_a_dead_node_was_in_thousands() -> None:
@@ -233,11 +233,13 @@ def test_shard_past_its_limit_says_why_it_is_not_split(
     facts: ShardFacts, settings: dict[str, str], spread: Spread, last: DecisionRow | None, words: list[str]
 ) -> None:
     median = Median(spread=spread, hottest=b"b\0k", hottest_share=0.9)
-    found: Reason = shard.unsplit(facts, rules_of(control_with(**settings)), median, last)
+    found: Reason = shard.explain_unsplit_shard(facts, rules_of(control_with(**settings)), median, last)
     for word in words:
         assert word in f"{found.waits_for} {found.next}", found
 
 
 def test_only_shards_past_their_limit_are_named() -> None:
     cool = replace(HOT, group=GroupId(4), load=Load(reads=1))
-    assert [one.next for one in shard.hottest([cool, HOT], rules_of(control_with()))] == ["dwctl why shard/3"]
+    assert [one.next for one in shard.explain_hottest_shards([cool, HOT], rules_of(control_with()))] == [
+        "dwctl why shard/3"
+    ]

@@ -20,7 +20,7 @@ from dwd.base.versions import Versioning
 from dwd.objects.core.lifecycle_rules import Filter, Move, Rule, Tag, When
 from dwd.pb.admin.v1.browsing_pb2 import DeleteListedObjectRequest, ListObjectVersionsRequest
 from dwd.pb.admin.v1.bucket_configuration_pb2 import BucketDocumentRequest
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 from tests.support.fakes.iam import iam_world
 from tests.support.fakes.meta_nodes import soon
 
@@ -63,15 +63,15 @@ async def test_entry_is_unchanged_when_its_form_is_saved_untouched(form, entry) 
         for column, text in enumerate(row)
         if "\n" not in text
     }
-    document = await in_turns(form.write([form.parse(posted, entry)]))
-    assert list(await in_turns(form.read(document))) == [entry]
+    document = await run_in_steps(form.write([form.parse(posted, entry)]))
+    assert list(await run_in_steps(form.read(document))) == [entry]
     assert len(form.summarize(entry)) == len(form.columns)
 
 
 async def test_rule_in_the_old_syntax_keeps_a_new_condition() -> None:
     rule = replace(FULL_RULE, old_form=True)
-    document = await in_turns(lifecycle.FORM.write([OLD_RULE, rule]))
-    assert await in_turns(lifecycle.FORM.read(document)) == (replace(OLD_RULE, old_form=False), FULL_RULE)
+    document = await run_in_steps(lifecycle.FORM.write([OLD_RULE, rule]))
+    assert await run_in_steps(lifecycle.FORM.read(document)) == (replace(OLD_RULE, old_form=False), FULL_RULE)
 
 
 @pytest.mark.parametrize(

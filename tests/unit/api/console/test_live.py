@@ -91,7 +91,7 @@ async def test_open_stream_does_not_keep_a_session_alive(rig: Rig) -> None:
     stream = await ann.stream()
     await event(stream, "beat")
     rig.clock.advance(1)
-    rig.site.live.stir()
+    rig.site.live.wake_streams()
     assert "idle for too long" in await event(stream, "ended")
     assert not await ann.is_signed_in()
 
@@ -105,7 +105,7 @@ async def test_session_that_is_used_all_day_leaves_nothing_behind_and_ends(rig: 
     assert len(live._kept) <= 64
     assert len(live._feeds) == 3
     rig.clock.advance(1_440)
-    live.stir()
+    live.wake_streams()
     assert "the limit of one day" in await event(stream, "ended")
     await until(lambda: not live._feeds and not len(rig.site.sessions))
 
@@ -114,7 +114,7 @@ async def test_session_ends_with_its_operator_or_certificate(rig: Rig) -> None:
     ann, bob = await rig.signed_in(), Browser(rig.api)
     await bob.sign_in(code=rig.links.make(rig.peer("bob", lasts_ms=60_000)))
     stream, role = await ann.stream(), rig.roles.pop("ann")
-    rig.site.live.stir()
+    rig.site.live.wake_streams()
     assert "revoked" in await event(stream, "ended")
     rig.roles["ann"] = role
     assert not await ann.is_signed_in(), "it does not come back"
@@ -126,7 +126,7 @@ async def test_session_ends_with_its_operator_or_certificate(rig: Rig) -> None:
 async def test_stream_ends_when_its_role_changes(rig: Rig) -> None:
     stream = await (await rig.signed_in()).stream()
     rig.roles["ann"] = Role.AUDITOR
-    rig.site.live.stir()
+    rig.site.live.wake_streams()
     await event(stream, "stale")
     assert await stream.content.read() == b""
 

@@ -110,7 +110,7 @@ async def shown(renderer: Renderer, page: Page, api: Samples, role: Role = Role.
         path=page.path,
         arguments=Arguments({name: VARIABLES.get(name, MARKUP) for name in names} | query),
     )
-    parts = {part.name: await Frame(renderer, ()).part(page, part, view) for part in page.parts}
+    parts = {part.name: await Frame(renderer, ()).render_part(page, part, view) for part in page.parts}
     values = await page.load(view) if page.load else {}
     return str(await renderer.render(page.template, "page", values, view=view, parts=parts))
 
@@ -231,8 +231,8 @@ def test_sides_are_compared_by_line_unless_one_is_binary() -> None:
     def side(preview: bytes) -> conflicts_pb2.ConflictSide:
         return conflicts_pb2.ConflictSide(preview=preview)
 
-    assert conflicts.compared(side(b"a\nb"), side(b"a\nc")) == [(" ", "a"), ("-", "b"), ("+", "c")]
-    assert conflicts.compared(side(b"a"), side(b"\x89PNG\0")) == []
+    assert conflicts.diff_previews(side(b"a\nb"), side(b"a\nc")) == [(" ", "a"), ("-", "b"), ("+", "c")]
+    assert conflicts.diff_previews(side(b"a"), side(b"\x89PNG\0")) == []
 
 
 @pytest.mark.parametrize(

@@ -35,7 +35,7 @@ async def shown(page: Page, name: str, answers: dict[str, Any]) -> str:
     anybody: Any = None
     api: Any = Answers(answers)
     view = View(api=api, clock=ManualClock(), peer=anybody, role=Role.ADMIN, path=page.path, arguments=Arguments())
-    html = await FRAME.part(page, next(one for one in page.parts if one.name == name), view)
+    html = await FRAME.render_part(page, next(one for one in page.parts if one.name == name), view)
     return " ".join(re.sub(r"<[^>]+>", " ", html).split())
 
 

@@ -21,7 +21,7 @@ from dwd.api.rest.rpc.table import BODY_BYTES_MAX, admin_endpoints, admin_tags
 from dwd.base.errors import Conflict, NotFound, OutcomeUnknown, Unavailable
 from dwd.meta.core.control.rows import TokenRole
 from dwd.net.middleware.chain import Middleware
-from dwd.net.middleware.current import changed
+from dwd.net.middleware.current import record_audit_change
 from dwd.net.middleware.request import Request
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.core.content_validator import DOCUMENT_BYTES_MAX
@@ -77,7 +77,7 @@ class JobsServicer:  # methods are named as gRPC names them
         raise Unavailable("meta.unavailable", f"node n3 does not answer for {request.job}", hint="start n3")
 
     async def WatchJob(self, request: pb.WatchJobRequest, _context: Any) -> AsyncIterator[pb.JobInfo]:  # noqa: N802
-        changed("watched", "", request.job)
+        record_audit_change("watched", "", request.job)
         try:
             for one in self.told:
                 if isinstance(one, Exception):

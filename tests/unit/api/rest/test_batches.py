@@ -60,7 +60,7 @@ async def test_batch_holds_its_room_until_its_client_has_taken_a_window() -> Non
 async def test_batch_is_refused_when_there_is_no_room_for_it() -> None:
     async def crowded(exchange: Exchange) -> Reply:
         filling = exchange.context.filling
-        async with filling.holding(filling.limit, deadline=filling.soon(1)):
+        async with filling.hold(filling.limit, deadline=filling.deadline_after(1)):
             return await batches.handle_get(exchange)
 
     answer = await asked(crowded, ["a"])

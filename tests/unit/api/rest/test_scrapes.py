@@ -123,7 +123,7 @@ async def test_others_are_served_when_the_scraper_whose_text_is_being_made_goes_
         gathering.set()
         await asyncio.Event().wait()
 
-    stop_hanging = increments.before_export(hang)
+    stop_hanging = increments.register_gatherer(hang)
     async with asyncio.TaskGroup() as tasks:
         leaving, staying = tasks.create_task(scrape(scrapes)), tasks.create_task(scrape(scrapes))
         await gathering.wait()

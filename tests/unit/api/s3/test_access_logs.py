@@ -12,7 +12,7 @@ import pytest
 
 from dwd.api.s3 import access_logs
 from dwd.api.s3.access_logs import AccessLogs
-from dwd.api.s3.core.access_lines import KIND, Access, LogTarget, Touched, encode_target, line
+from dwd.api.s3.core.access_lines import KIND, Access, LogTarget, Touched, encode_target, format_access_line
 from dwd.meta.core.control.commands import CreateUser
 from dwd.objects.values import ListRequest, ObjectInfo
 from dwd.runtime.worker import Progress
@@ -116,7 +116,7 @@ class Busy(MemoryObjects):
     logs: AccessLogs
 
     async def put(self, *args: Any, **named: Any) -> ObjectInfo:
-        list(self.logs.note(access()))
+        list(self.logs.record_request(access()))
         return await super().put(*args, **named)
 
 
@@ -127,7 +127,7 @@ async def test_lines_that_come_while_an_object_is_put_wait_for_the_next_time() -
         await objects.create_bucket(ALICE, bucket, deadline=soon())
     target = encode_target(LogTarget(bucket="logs", prefix=""))
     await objects.set_document(ALICE, "b", KIND, target, deadline=soon())
-    list(objects.logs.note(access()))
+    list(objects.logs.record_request(access()))
     clock.advance(59.5)
     await objects.logs.work()
     assert objects.logs.idle_seconds == pytest.approx(0.5)
@@ -157,7 +157,7 @@ async def test_flood_is_delivered_early_and_costs_other_buckets_no_line(
 async def test_lines_of_a_batch_are_bounded_and_made_in_turns(s3: Gateway) -> None:
     await s3.call("PUT", "/bkt?logging", status("logs"))
     touched = [Touched(operation="BATCH.DELETE.OBJECT", bucket="bkt", key="k" * 9_000, version="v" * 9_000)] * 100
-    assert len(list(s3.server.logs.note(access(), touched))) > 1
+    assert len(list(s3.server.logs.record_request(access(), touched))) > 1
     assert [len(one) < 3_000 for one in await told(s3) if "BATCH" in one] == [True] * 100
 
 
@@ -184,14 +184,14 @@ def access(**changed: str) -> Access:
 
 
 def test_nothing_of_a_client_can_end_a_field_or_the_line() -> None:
-    found = line(access(agent='x" 200 -\n1.2.3.4 forged')).decode()
+    found = format_access_line(access(agent='x" 200 -\n1.2.3.4 forged')).decode()
     assert found.count("\n") == 1
     assert found.count('"') == 4
     assert "[14/Nov/2023:22:13:20 +0000] ::1 - R REST.GET.OBJECT a%20b%0Ac" in found
 
 
 def test_line_is_written_when_the_client_sends_what_is_no_utf_8() -> None:
-    assert b'"%FF"' in line(access(agent="\udcff"))
+    assert b'"%FF"' in format_access_line(access(agent="\udcff"))
 
 
 @pytest.mark.parametrize(
@@ -203,6 +203,6 @@ def test_line_is_written_when_the_client_sends_what_is_no_utf_8() -> None:
     ],
 )
 def test_line_tells_no_signature(request_: str, told: str) -> None:
-    found = line(access(request=request_, referer="http://there" + request_.split()[1])).decode()
+    found = format_access_line(access(request=request_, referer="http://there" + request_.split()[1])).decode()
     assert told in found
     assert "s3cret" not in found

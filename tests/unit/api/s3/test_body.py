@@ -370,7 +370,7 @@ async def test_closing_a_paused_body_ends_its_read() -> None:
 
 async def test_small_body_does_not_wait_when_all_buffers_are_taken() -> None:
     filling, data = one_block(), bytes(2 * HEAD_BYTES)
-    async with filling.holding(BLOCK_BYTES, deadline=filling.soon(20)):
+    async with filling.hold(BLOCK_BYTES, deadline=filling.deadline_after(20)):
         body = body_of(Pieces(data, 65_536), plan_of(len(data)), None, filling=filling, seconds=0)
         assert await body.read_all(len(data)) == data
 
@@ -409,7 +409,7 @@ async def test_block_waits_when_all_buffers_are_taken_and_goes_on_when_one_is_cl
 
 async def test_client_is_told_to_come_again_when_no_buffer_becomes_free_in_time() -> None:
     filling = one_block()
-    async with filling.holding(BLOCK_BYTES, deadline=filling.soon(20)):
+    async with filling.hold(BLOCK_BYTES, deadline=filling.deadline_after(20)):
         chunks = body_of(Pieces(b"a" * BLOCK_BYTES, 65_536), plan_of(BLOCK_BYTES), None, filling=filling, seconds=0.05)
         with pytest.raises(Busy):
             await anext(chunks.chunks())

@@ -10,7 +10,7 @@ import pytest
 
 from dwd.meta.core.control.commands import CreateUser
 from dwd.objects import checksum_support
-from dwd.objects.core.checksums import checksum_text, parse_checksum, unwrapped
+from dwd.objects.core.checksums import checksum_text, parse_checksum, unwrap_checksum
 from dwd.objects.s3protocol.checksums import HEADER_OF
 from dwd.objects.values import Checksum, ChecksumKind
 from tests.support.fakes.gateway import Answer, Gateway, gateway
@@ -57,7 +57,7 @@ def test_newer_algorithm_is_stored_in_a_form_that_release_1_1_parses(value: str)
     kept = Checksum(kind=ChecksumKind.MD5, value=value, composite="-" in value)
     assert checksum_text(kept) == f"SHA256:MD5:{value}-1"
     assert parse_checksum(checksum_text(kept)) == kept
-    assert unwrapped(checksum_text(kept)) == f"MD5:{value}"
+    assert unwrap_checksum(checksum_text(kept)) == f"MD5:{value}"
 
 
 async def test_objects_and_copies_have_checksums_of_every_algorithm(s3: Gateway) -> None:

@@ -123,7 +123,7 @@ async def test_a_large_body_is_no_head() -> None:
 
 
 async def test_clients_are_turned_away_and_the_loop_rests_when_no_descriptor_is_left() -> None:
-    RESERVED.hold(2)
+    RESERVED.resize(2)
     try:
         async with guarded() as running:
             assert (await running.call("GET", "/")).status == 200
@@ -142,7 +142,7 @@ async def test_clients_are_turned_away_and_the_loop_rests_when_no_descriptor_is_
             running.forget()
             assert (await running.call("GET", "/")).status == 200
     finally:
-        RESERVED.hold(0)
+        RESERVED.resize(0)
 
 
 async def test_handshakes_are_counted_when_clients_say_nothing_over_tls() -> None:

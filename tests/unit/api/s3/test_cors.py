@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from dwd.api.s3.core.cors import CorsRule, allowing_headers, decode_rules, encode_rules, read_rules, rules_document
+from dwd.api.s3.core.cors import CorsRule, build_cors_headers, decode_rules, encode_rules, read_rules, rules_document
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import finish
 from tests.support.fakes.gateway import Gateway, gateway
@@ -39,7 +39,7 @@ def test_rules_are_kept_and_shown_as_they_were_read() -> None:
 )
 def test_origin_is_told_what_the_first_rule_allows(origin: str, method: str, asked: str, allowed: str | None) -> None:
     headers = {"origin": origin, "access-control-request-headers": asked}
-    found = allowing_headers(RULES, method, headers)
+    found = build_cors_headers(RULES, method, headers)
     assert (None if found is None else found["Access-Control-Allow-Origin"]) == allowed
 
 

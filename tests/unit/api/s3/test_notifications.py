@@ -29,11 +29,11 @@ def test_rules_are_kept_and_shown_as_they_were_read() -> None:
 
 
 def test_rule_wants_events_and_names_alike() -> None:
-    assert RULES[0].wants(Event.PUT, "in/a.j")
-    assert not RULES[0].wants(Event.PUT, "in/a")
-    assert not RULES[0].wants(Event.DELETED, "in/a.j")
-    assert RULES[1].wants(Event.DELETED, "")
-    assert not RULES[1].wants(Event.MARKED, "")
+    assert RULES[0].matches(Event.PUT, "in/a.j")
+    assert not RULES[0].matches(Event.PUT, "in/a")
+    assert not RULES[0].matches(Event.DELETED, "in/a.j")
+    assert RULES[1].matches(Event.DELETED, "")
+    assert not RULES[1].matches(Event.MARKED, "")
 
 
 @pytest.mark.parametrize(

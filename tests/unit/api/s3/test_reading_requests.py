@@ -10,12 +10,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dwd.api.s3.core.batch_delete import Outcome, batch_document, read_batch
-from dwd.api.s3.core.conditions import ReadResult, read_conditions, write_precondition
+from dwd.api.s3.core.conditions import ReadResult, parse_write_condition, read_conditions
 from dwd.api.s3.core.copy_source import read_copy_source, replaces_metadata
 from dwd.api.s3.core.documents import decode_token, encode_token
 from dwd.api.s3.core.head import parse_head
 from dwd.api.s3.core.listing import buckets_document, list_document, read_buckets_query, read_list_query
-from dwd.api.s3.core.object_headers import check_offered, read_object_headers
+from dwd.api.s3.core.object_headers import read_object_headers, reject_unsupported_headers
 from dwd.api.s3.core.ranges import parse_copy_range, parse_range
 from dwd.api.s3.core.routing import Operation, route
 from dwd.api.s3.core.uploads import (
@@ -28,7 +28,7 @@ from dwd.api.s3.core.uploads import (
 from dwd.base.work import finish
 from dwd.objects.core.names import BUCKET_NAME, KEY, NEW_BUCKET_NAME, NEW_KEY
 from dwd.objects.core.ranges import RangeRequest
-from dwd.objects.s3protocol.dates import basic, http_date, iso_date, parse_basic, parse_http_date
+from dwd.objects.s3protocol.dates import format_sigv4_date, http_date, iso_date, parse_http_date, parse_sigv4_date
 from dwd.objects.s3protocol.encoding import encode
 from dwd.objects.s3protocol.xml_read import SLICE_BYTES, parse_document, text_of
 from dwd.objects.s3protocol.xml_write import CHARACTERS_A_PIECE, escape
@@ -238,17 +238,17 @@ FAILED = "objects.precondition_failed"
 def test_read_is_judged_as_http_says_when_conditional(headers: dict[str, str], verdict: ReadResult | str) -> None:
     conditions = read_conditions(headers)
     if isinstance(verdict, str):
-        assert code_of(conditions.judge, INFO) == verdict
+        assert code_of(conditions.evaluate, INFO) == verdict
     else:
-        assert conditions.judge(INFO) is verdict
+        assert conditions.evaluate(INFO) is verdict
 
 
 def test_write_condition_is_read_when_s3_offers_it() -> None:
-    assert write_precondition({}) == Precondition()
-    assert write_precondition({"if-none-match": "*"}) == Precondition(if_none_match=("*",))
-    assert write_precondition({"if-match": '"abc"'}) == Precondition(if_match=("abc",))
-    assert write_precondition({"if-none-match": '"abc"'}) == Precondition(if_none_match=("abc",))
-    assert code_of(write_precondition, {"if-none-match": "*", "if-match": "a"}) == "s3.not_implemented"
+    assert parse_write_condition({}) == Precondition()
+    assert parse_write_condition({"if-none-match": "*"}) == Precondition(if_none_match=("*",))
+    assert parse_write_condition({"if-match": '"abc"'}) == Precondition(if_match=("abc",))
+    assert parse_write_condition({"if-none-match": '"abc"'}) == Precondition(if_none_match=("abc",))
+    assert code_of(parse_write_condition, {"if-none-match": "*", "if-match": "a"}) == "s3.not_implemented"
 
 
 def test_object_headers_are_kept_when_the_client_sends_them() -> None:
@@ -280,11 +280,11 @@ def test_object_headers_are_kept_when_the_client_sends_them() -> None:
     ],
 )
 def test_header_is_refused_when_ignoring_it_would_be_a_lie(name: str, value: str, code: str) -> None:
-    assert code_of(check_offered, {name: value}) == code
+    assert code_of(reject_unsupported_headers, {name: value}) == code
 
 
 def test_header_is_accepted_when_it_asks_for_what_is_so_anyway() -> None:
-    check_offered(
+    reject_unsupported_headers(
         {
             "x-amz-storage-class": "STANDARD",
             "x-amz-tagging-directive": "COPY",
@@ -440,13 +440,13 @@ def test_token_is_refused_when_we_did_not_make_it(token: str) -> None:
 @given(st.integers(0, 4_000_000_000))
 def test_dates_come_back_when_written(seconds: int) -> None:
     assert parse_http_date(http_date(seconds)) == seconds
-    assert parse_basic(basic(seconds)) == seconds
+    assert parse_sigv4_date(format_sigv4_date(seconds)) == seconds
 
 
 def test_dates_look_as_aws_writes_them() -> None:
     assert http_date(1_256_769_120) == "Wed, 28 Oct 2009 22:32:00 GMT"
     assert iso_date(1_256_769_120_007) == "2009-10-28T22:32:00.007Z"
-    assert parse_basic("20091328T000000Z") is None
+    assert parse_sigv4_date("20091328T000000Z") is None
 
 
 def test_text_is_escaped_when_it_holds_markup_or_control_characters() -> None:

@@ -39,7 +39,7 @@ MORE_THAN_SOCKETS_HOLD = bytes(32 << 20)
 async def listening(server: HttpServer, tls: ssl.SSLContext | None = None) -> AsyncIterator[int]:
     clock = SystemClock()
     gate = ConnectionLimiter("test", ConnectionLimits(), clock)
-    listener = Listener(gate, server.protocol, host="127.0.0.1", port=0, clock=clock, tls=tls)
+    listener = Listener(gate, server.create_protocol, host="127.0.0.1", port=0, clock=clock, tls=tls)
     try:
         yield await listener.start()
     finally:

@@ -58,7 +58,7 @@ async def test_slow_clients_hold_no_place_and_no_turn(
         assert running.server.active == 3
         assert [await finish_upload(client, body) for client in clients] == [200] * 3
         await until(lambda: not running.server.active)
-        assert (running.server.requests.working, running.server.requests.transfers) == (0, 0)
+        assert (running.server.requests.slots_in_use, running.server.requests.transfers) == (0, 0)
 
 
 async def test_small_request_does_not_queue_behind_a_large_one(
@@ -78,7 +78,7 @@ async def test_only_new_transfers_are_refused_at_their_limit(begin_upload: Begin
         await running.call("PUT", "/bkt")
         await running.call("PUT", "/bkt/k", LARGE)
         client = await begin_upload(running, LARGE)
-        await until(lambda: not running.server.requests.working)
+        await until(lambda: not running.server.requests.slots_in_use)
         with patch.object(running.server, "meter") as meter:
             refusal = await running.call("GET", "/bkt/k")
             assert (refusal.status, refusal.headers["retry-after"], meter.failed.called) == (503, "1", True)
@@ -104,7 +104,7 @@ async def test_stalled_upload_makes_room_and_a_moving_one_finishes(
         await running.call("PUT", "/bkt")
         moving, stalled = await begin_upload(running, LARGE), await begin_upload(running, LARGE)
         requests = running.server.requests
-        await until(lambda: not requests.working)
+        await until(lambda: not requests.slots_in_use)
         await moving.send(LARGE[:-1])
         await until(lambda: any(ticket.count_moved_bytes() > 100_000 for ticket in requests.admitted.values()))
         newcomer = await begin_upload(running, LARGE)
@@ -142,12 +142,12 @@ async def test_downloads_leave_the_last_connections_to_other_requests(
 def test_newcomers_do_not_evict_each_other_while_most_connections_are_busy() -> None:
     clock, cut = Mock(monotonic=lambda: 0), Mock()
     limiter = ConnectionLimiter("test", ConnectionLimits(connections=3, per_address=3), clock)
-    for permit in [limiter.enter(address, cut) for address in "abc"][:2]:
+    for permit in [limiter.admit(address, cut) for address in "abc"][:2]:
         assert permit is not None
-        permit.began()
-    assert (limiter.enter("d", cut), cut.called) == (None, False)
+        permit.mark_busy()
+    assert (limiter.admit("d", cut), cut.called) == (None, False)
     clock.monotonic = lambda: 2
-    assert limiter.enter("d", cut) is not None
+    assert limiter.admit("d", cut) is not None
     cut.assert_called_once()
 
 

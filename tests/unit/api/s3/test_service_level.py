@@ -16,7 +16,7 @@ from dwd.base.admission import Admission
 from dwd.base.errors import Unavailable
 from dwd.base.policy import Tier
 from dwd.base.slo.meter import SloMeter
-from dwd.base.slo.objectives import of_tier
+from dwd.base.slo.objectives import default_objectives
 from dwd.base.validation.rates import Rate
 from tests.support.fakes.gateway import gateway
 from tests.support.fakes.rest import rest
@@ -41,7 +41,7 @@ def totals(meter: SloMeter) -> dict[str, int]:
 )
 def test_request_is_good_bad_or_not_valid(told: dict[str, Any], counted: list[tuple[int, int]]) -> None:
     meter = SloMeter()
-    meter.follow(of_tier(Tier.SMB))
+    meter.set_objectives(default_objectives(Tier.SMB))
     count_request(meter, AccessRecord(request_id="1", method="GET", operation="GetObject", **told), 0.01, S3_CLASSES)
     assert [(one.total, one.bad) for one in meter.take()] == counted
 
@@ -56,7 +56,7 @@ async def test_answer_that_breaks_off_has_failed_though_its_status_was_200(monke
 
     monkeypatch.setitem(HANDLERS, Operation.GET_OBJECT, handle)
     async with gateway() as s3:
-        s3.server.meter.follow(of_tier(Tier.SMB))
+        s3.server.meter.set_objectives(default_objectives(Tier.SMB))
         with pytest.raises((EOFError, ConnectionError)):
             await s3.call("GET", "/photos/cat")
     assert [(one.bad, one.buckets, one.codes) for one in s3.server.meter.take()] == [
@@ -66,7 +66,7 @@ async def test_answer_that_breaks_off_has_failed_though_its_status_was_200(monke
 
 async def test_probe_of_a_load_balancer_does_not_count() -> None:
     async with gateway() as s3:
-        s3.server.meter.follow(of_tier(Tier.SMB))
+        s3.server.meter.set_objectives(default_objectives(Tier.SMB))
         s3.server.admission = lambda: Admission.CLOSED
         await s3.send(b"GET / HTTP/1.1\r\nHost: here\r\n\r\n")
         assert [(await s3.receive()).status, (await s3.call("GET", "/")).status] == [503, 503]
@@ -75,14 +75,14 @@ async def test_probe_of_a_load_balancer_does_not_count() -> None:
 
 async def test_caller_over_its_own_rate_consumes_no_budget() -> None:
     async with gateway(GatewayOptions(port=0, rate=Rate(per_second=0.001, burst=1))) as s3:
-        s3.server.meter.follow(of_tier(Tier.SMB))
+        s3.server.meter.set_objectives(default_objectives(Tier.SMB))
         assert [(await s3.call("PUT", "/photos")).status for _ in range(2)] == [200, 503]
     assert totals(s3.server.meter) == {"availability": 1}
 
 
 async def test_rest_counts_blobs_by_class_and_nothing_else() -> None:
     async with rest() as api:
-        api.server.meter.follow(of_tier(Tier.SMB))
+        api.server.meter.set_objectives(default_objectives(Tier.SMB))
         await api.call("GET", "/healthz")
         for method, path, body in (
             ("PUT", "", None),

@@ -17,7 +17,7 @@ from dwd.base.errors import Corrupt
 from dwd.base.formats.signed_reports import signature_of, with_signature
 from dwd.base.reports.pdf.bidi import in_visual_order, levels_of
 from dwd.base.reports.pdf.fonts import SystemFonts
-from dwd.base.reports.pdf.typesetting import CODE_POINT_FONT, lines_of, width_of
+from dwd.base.reports.pdf.typesetting import CODE_POINT_FONT, typeset_lines, width_of
 from dwd.base.reports.pdf_form import as_pdf
 from dwd.base.reports.sheet import Section, Sheet
 from dwd.base.signatures import is_signed
@@ -65,13 +65,13 @@ def test_every_script_can_be_read_back() -> None:
 
 @needs_noto
 def test_arabic_letters_take_the_form_of_their_place() -> None:
-    (line,) = lines_of("ععع", "Helvetica", SystemFonts(), 9_000)
+    (line,) = typeset_lines("ععع", "Helvetica", SystemFonts(), 9_000)
     assert len({piece.cluster.outline for piece in line}) == 3
 
 
 @needs_noto
 def test_outline_is_kept_once_however_often_it_appears() -> None:
-    lines = lines_of("東京東\n京東", "Helvetica", SystemFonts(), 9_000)
+    lines = typeset_lines("東京東\n京東", "Helvetica", SystemFonts(), 9_000)
     assert len({id(piece.cluster.outline) for line in lines for piece in line}) == 2
 
 
@@ -81,7 +81,7 @@ def test_character_that_no_font_has_is_its_code_point(tmp_path: Path, monkeypatc
     (folder / "MissingSans.ttf").symlink_to("nowhere")
     monkeypatch.setenv("XDG_DATA_DIRS", str(Path(reportlab.__file__).parent))  # it has one Latin font
     assert r"Łé\u6771 \u05d0\u05d1\x1b\u202e" in text_of(signed("Łé東 אב\x1b\u202e"))
-    (line,) = lines_of("東\\u4eac", "Helvetica", SystemFonts(), 90_000)
+    (line,) = typeset_lines("東\\u4eac", "Helvetica", SystemFonts(), 90_000)
     assert [piece.cluster.text for piece in line if piece.font == CODE_POINT_FONT] == [r"\u6771"]
 
 
@@ -96,7 +96,7 @@ def test_hebrew_runs_from_right_to_left(read: str, seen: str) -> None:
 
 
 def test_long_texts_stay_within_their_column_and_run_over_pages() -> None:
-    lines = lines_of("x" * 50 + " a" * 20 + " " * 90 + "\x1b" * 9, "Helvetica", SystemFonts(), 5_000)
+    lines = typeset_lines("x" * 50 + " a" * 20 + " " * 90 + "\x1b" * 9, "Helvetica", SystemFonts(), 5_000)
     assert max(map(width_of, lines)) <= 5_000
     for count in (65, 130):
         assert text_of(unsigned("line\n" * count, summary="line\n" * count)).count("line") == 2 * count

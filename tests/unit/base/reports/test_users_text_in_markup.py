@@ -7,7 +7,7 @@ import html
 import pytest
 from markdown_it import MarkdownIt
 
-from dwd.api.console.formats import prose
+from dwd.api.console.formats import render_message
 from dwd.api.console.rendering import Renderer
 from dwd.base.reports.markdown_form import as_markdown
 from dwd.base.reports.sheet import Section, Sheet
@@ -29,4 +29,4 @@ async def test_console_shows_an_approval_as_typed_and_sends_values_back_exactly(
     assert "Delete **a** `b`\\u202e?" in page
     field = await renderer.render("ui.html", "field", {"name": "key", "label": "", "value": '"\u202e'})
     assert 'value="&#34;\u202e"' in field
-    assert prose("a`b`c\x1b: see `dwctl why`.") == "a`b`c\\x1b: see <code>dwctl why</code>."
+    assert render_message("a`b`c\x1b: see `dwctl why`.") == "a`b`c\\x1b: see <code>dwctl why</code>."

@@ -101,5 +101,5 @@ def test_value_without_effect_is_refused_when_set_and_named_when_it_loses_its_ef
         Proposal(CATALOGUE, {"t.on": "off"}, {OWN: "5"}).require_effective()
     Proposal(CATALOGUE, {"t.on": "off"}, {OWN: "5", "t.on": ""}).require_effective()
     Proposal(CATALOGUE, {"t.on": "off", OWN: "5"}, {OWN: ""}).require_effective()
-    assert list(Proposal(CATALOGUE, {OWN: "5"}, {"t.on": "off"}).silenced()) == [(LOW, "it is off")]
-    assert list(Proposal(CATALOGUE, {}, {"t.on": "off"}).silenced()) == []
+    assert list(Proposal(CATALOGUE, {OWN: "5"}, {"t.on": "off"}).find_newly_ineffective()) == [(LOW, "it is off")]
+    assert list(Proposal(CATALOGUE, {}, {"t.on": "off"}).find_newly_ineffective()) == []

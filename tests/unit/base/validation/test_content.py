@@ -11,9 +11,9 @@ import zipfile
 import pytest
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.validation.media_types import check_allowed, essence, is_allowed
+from dwd.base.validation.media_types import check_allowed, is_allowed, normalize_media_type
 from dwd.base.validation.patterns import PATTERN_CHARACTERS_MAX, Pattern
-from dwd.base.validation.sniffing import HEAD_BYTES, goes_with, sniffed
+from dwd.base.validation.sniffing import HEAD_BYTES, is_compatible_type, sniff_content_type
 
 
 def packed_zip() -> bytes:
@@ -46,7 +46,7 @@ def packed_tar() -> bytes:
     ],
 )
 def test_essence_is_found_or_nothing(declared: str, found: str) -> None:
-    assert essence(declared) == found
+    assert normalize_media_type(declared) == found
 
 
 @pytest.mark.parametrize(
@@ -101,7 +101,7 @@ DATABASE.execute("CREATE TABLE t (a)")
     ],
 )
 def test_type_is_told_by_the_first_bytes(head: bytes, found: str) -> None:
-    assert sniffed(head[:HEAD_BYTES]) == found
+    assert sniff_content_type(head[:HEAD_BYTES]) == found
 
 
 @pytest.mark.parametrize(
@@ -127,7 +127,7 @@ def test_type_is_told_by_the_first_bytes(head: bytes, found: str) -> None:
     ],
 )
 def test_declared_type_goes_with_the_bytes_or_not(declared: str, head: bytes, fits: bool) -> None:
-    assert goes_with(declared, sniffed(head)) is fits
+    assert is_compatible_type(declared, sniff_content_type(head)) is fits
 
 
 def test_pattern_matches_whole_texts_or_parts() -> None:
@@ -137,7 +137,7 @@ def test_pattern_matches_whole_texts_or_parts() -> None:
         False,
         False,
     ]
-    assert pattern.is_in("xcats/tom.jpgx")
+    assert pattern.occurs_in("xcats/tom.jpgx")
 
 
 @pytest.mark.parametrize("text", ["(", r"(a)\1", "(?=a)", "(?<!a)b", "a{1001}", "((a{100}){100}){100}", "\ud800"])
@@ -161,6 +161,6 @@ def test_pattern_that_would_go_back_for_ever_is_done_at_once(bomb: str) -> None:
 def test_text_is_refused_when_it_is_too_long_for_a_large_pattern() -> None:
     pattern = Pattern("((a{0,30}){0,30})y")
     with pytest.raises(InvalidArgument) as caught:
-        pattern.is_in("a" * 100_000)
+        pattern.occurs_in("a" * 100_000)
     assert caught.value.code == "validation.pattern_text"
     assert pattern.steps("a" * 1_000) > 1_000

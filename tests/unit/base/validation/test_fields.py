@@ -9,7 +9,14 @@ import dwd.api.s3.core.parameters
 import dwd.objects.core.names  # noqa: F401  # fields are declared where they are read
 from dwd.base.errors import InvalidArgument, InvariantViolation, NotFound
 from dwd.base.validation import fields
-from dwd.base.validation.fields import NumberField, Refusal, TextField, declare, declared, declared_as
+from dwd.base.validation.fields import (
+    NumberField,
+    Refusal,
+    TextField,
+    declare,
+    get_declared_field,
+    list_declared_fields,
+)
 from dwd.base.validation.rules import NO_CONTROLS, ONE_LINE, UTF8, length, utf8_bytes
 from dwd.node.config.fields import declare_settings
 
@@ -82,10 +89,10 @@ def test_declared_fields_are_found_by_name_and_the_nearest_is_named(monkeypatch:
     monkeypatch.setattr(fields, "_declared", {})
     declare(COLOUR)
     declare(COLOUR)
-    assert declared() == (COLOUR,)
-    assert declared_as("test.colour") is COLOUR
+    assert list_declared_fields() == (COLOUR,)
+    assert get_declared_field("test.colour") is COLOUR
     with pytest.raises(NotFound) as caught:
-        declared_as("test.color")
+        get_declared_field("test.color")
     assert caught.value.hint == "did you mean test.colour?"
     with pytest.raises(InvariantViolation):
         declare(TextField(name="test.colour", about="Another.", rules=()))
@@ -93,7 +100,7 @@ def test_declared_fields_are_found_by_name_and_the_nearest_is_named(monkeypatch:
 
 def test_every_declared_field_says_what_it_is_and_accepts() -> None:
     declare_settings()
-    found = {one.name: one for one in declared()}
+    found = {one.name: one for one in list_declared_fields()}
     assert {"bucket.name", "object.key", "object.header", "s3.partNumber", "raft.tick_ms", "node.name"} <= found.keys()
     for one in found.values():
         assert one.about, one.name
@@ -116,7 +123,7 @@ def test_every_declared_field_says_what_it_is_and_accepts() -> None:
 )
 def test_setting_is_judged_as_the_daemon_does(name: str, good: str, bad: str) -> None:
     declare_settings()
-    setting = declared_as(name)
+    setting = get_declared_field(name)
     setting.check(good)
     with pytest.raises(InvalidArgument) as caught:
         setting.check(bad)

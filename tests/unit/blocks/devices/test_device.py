@@ -15,7 +15,7 @@ from dwd.blocks.devices.device_facts import DeviceState
 from dwd.blocks.devices.fence import FENCE_FILE
 from dwd.blocks.devices.fragments import Purpose
 from dwd.blocks.devices.marker import format_device, read_marker
-from dwd.blocks.devices.volumes.compaction import compact, sparse_volume
+from dwd.blocks.devices.volumes.compaction import choose_sparse_volume, compact
 from dwd.runtime.os_files import OsFiles
 from tests.support.blocks.fragments import DATA, fragment, key, only_device
 from tests.support.fakes.memory_blocks import CLUSTER, MemoryCluster, SeededRng
@@ -104,7 +104,7 @@ async def test_space_comes_back_and_nothing_is_lost_when_volumes_are_compacted(t
             await device.put([fragment(device, n)])
         await device.delete([key(n) for n in range(20) if n % 4])
         before = len(list((device.path / "volumes").iterdir()))
-        while (segment := await sparse_volume(device.volumes)) is not None:
+        while (segment := await choose_sparse_volume(device.volumes)) is not None:
             await compact(device.volumes, segment)
         assert len(list((device.path / "volumes").iterdir())) < before
         for wiped in (False, True):
@@ -175,7 +175,7 @@ async def test_the_device_leaves_service_when_the_disk_gives_errors(tmp_path: Pa
         def broken(*_: object) -> bytes:
             raise StorageFailed("storage.failed", "EIO while reading")
 
-        with device.volumes.open_files.reading(1) as file:
+        with device.volumes.open_files.open_for_read(1) as file:
             file.read_at = broken  # type: ignore[method-assign]
         for n in range(READ_ERRORS_MAX - 1):
             for _ in range(3):
@@ -239,7 +239,7 @@ async def test_a_read_finds_its_fragment_when_compaction_moves_it_meanwhile(tmp_
         reading = asyncio.ensure_future(device.get(key(0), 0, 100))  # noqa: TID251
         await asyncio.sleep(0)
         device.volumes.run = run  # type: ignore[method-assign]
-        while (segment := await sparse_volume(device.volumes)) is not None:
+        while (segment := await choose_sparse_volume(device.volumes)) is not None:
             await compact(device.volumes, segment)
         assert not device.volumes.policy.path(place.segment).exists()
         for work, future in queued:
@@ -256,7 +256,7 @@ async def test_a_volume_stays_readable_for_its_reader_when_it_is_removed(tmp_pat
         device = await only_device(cluster)
         await device.put([fragment(device, 0)])
         volumes = device.volumes
-        with volumes.open_files.reading(1) as file:
+        with volumes.open_files.open_for_read(1) as file:
             volumes.remove(1)
             volumes.open_files.close()
             assert file.read_at(0, 8)

@@ -29,11 +29,11 @@ def test_counts_agree_with_the_rows_whatever_was_stored_and_deleted(tmp_path: Pa
             ],
             None,
         )
-        kept = index.uses()
+        kept = index.get_usage()
         index._uses = None
-        assert kept == index.uses()
+        assert kept == index.get_usage()
     index.clear()
-    assert index.uses() == {}
+    assert index.get_usage() == {}
 
 
 def test_counts_are_taken_anew_when_a_flush_failed(tmp_path: Path) -> None:
@@ -42,7 +42,7 @@ def test_counts_are_taken_anew_when_a_flush_failed(tmp_path: Path) -> None:
     index.flush([(FragmentKey(BlockId(b"a" * 16), 0), place)], None)
     with pytest.raises(StorageFailed):
         index.flush([(FragmentKey(BlockId(None), 0), place)], None)  # type: ignore[arg-type]
-    assert index.uses() == {1: VolumeUse(fragments=1, bytes=60, end=69)}
+    assert index.get_usage() == {1: VolumeUse(fragments=1, bytes=60, end=69)}
 
 
 async def test_figures_come_at_once_when_a_compaction_is_under_way(tmp_path: Path) -> None:

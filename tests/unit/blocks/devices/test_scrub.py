@@ -27,7 +27,7 @@ from dwd.blocks.devices.scrubber import DeviceScrub
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.devices.volumes.index import IndexDamaged
 from dwd.blocks.healing.bad_fragment_worker import BadFragmentWorker
-from dwd.blocks.healing.sample import odd_fragments
+from dwd.blocks.healing.sample import find_mismatched_fragments
 from dwd.blocks.placement.core.profiles import parse_profile
 from dwd.blocks.reader import locations
 from dwd.blocks.reports import Reports
@@ -68,7 +68,7 @@ async def test_a_pass_finds_the_fragment_that_rotted_and_no_other(tmp_path: Path
         flip(device, 7, inside)
         await whole_pass(scrub)
         assert (scrub.state.last.number, scrub.state.last.found) == (2, 1)
-        (found,) = findings.first(9)
+        (found,) = findings.peek(9)
         assert (found.device, found.key) == (device.id, key(7))
 
 
@@ -225,13 +225,15 @@ async def test_bad_fragments_are_named_by_their_rows_and_those_of_nobody_deleted
 def test_a_sample_tells_which_fragment_does_not_belong_when_each_is_sound_by_itself(scheme: str) -> None:
     profile, block = parse_profile(scheme), os.urandom(100_001)
     whole = dict(enumerate(bytes(part) for part in encode(profile, block)))
-    assert odd_fragments(profile, dict(whole), len(block), crc32c(block)) == []
+    assert find_mismatched_fragments(profile, dict(whole), len(block), crc32c(block)) == []
     for index, part in whole.items():
         odd = {**whole, index: os.urandom(len(part))}
-        assert odd_fragments(profile, odd, len(block), crc32c(block)) == [index], index
+        assert find_mismatched_fragments(profile, odd, len(block), crc32c(block)) == [index], index
     if scheme == "rs-4-2":
         three = {**whole, **{index: os.urandom(len(whole[index])) for index in (0, 2, 5)}}
-        assert odd_fragments(profile, three, len(block), crc32c(block)) is None, "nobody is blamed without proof"
+        assert find_mismatched_fragments(profile, three, len(block), crc32c(block)) is None, (
+            "nobody is blamed without proof"
+        )
 
 
 def test_scrub_is_due_when_the_clock_was_set_back() -> None:

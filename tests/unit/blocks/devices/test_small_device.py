@@ -15,7 +15,7 @@ from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import LayoutEpoch
 from dwd.base.units import GIB, MIB
 from dwd.blocks.devices.fragments import Purpose
-from dwd.blocks.devices.volumes.compaction import compact, sparse_volume
+from dwd.blocks.devices.volumes.compaction import choose_sparse_volume, compact
 from dwd.blocks.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
 from dwd.blocks.devices.volumes.index import FragmentIndex
 from dwd.blocks.devices.volumes.recovery import SIZES_CHECKED
@@ -133,7 +133,7 @@ async def test_volumes_stay_closed_when_a_device_opens_and_looks_for_sparse_ones
         with patch.object(small.files, "open", wraps=small.files.open) as opens:
             await small.start()
             await small.delete([1])
-            assert await sparse_volume(small.device.volumes) == 1
+            assert await choose_sparse_volume(small.device.volumes) == 1
         assert len({call.args[0] for call in opens.call_args_list if "volume-" in call.args[0].name}) <= SIZES_CHECKED
 
 
@@ -165,7 +165,7 @@ async def test_nothing_is_lost_or_comes_back_when_the_power_goes_at_any_step_of_
             await volumes.delete([key(number) for number in range(0, 8, 2)])
             files.steps = steps
             try:
-                segment = await sparse_volume(volumes, live_share_min=LIVE_SHARE_SHORT)
+                segment = await choose_sparse_volume(volumes, live_share_min=LIVE_SHARE_SHORT)
                 assert segment == 1, "the newest volume was sealed"
                 await compact(volumes, segment)
                 await volumes.put([framed(8)])

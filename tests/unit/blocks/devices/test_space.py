@@ -14,15 +14,15 @@ TOTAL = 100 << 30
 
 def test_it_is_full_since_its_reserve_was_reached_and_until_there_is_room() -> None:
     space = Space(DeviceId(1), DeviceOptions().sizes)
-    space.seen(TOTAL, TOTAL, 10.0)
+    space.record_measurement(TOTAL, TOTAL, 10.0)
     assert space.full_seconds(11.0) is None
     space.require(repair=False)
     below = space.reserve - 1
-    space.seen(below, TOTAL, 20.0)
-    space.seen(below, TOTAL, 25.0)
+    space.record_measurement(below, TOTAL, 20.0)
+    space.record_measurement(below, TOTAL, 25.0)
     assert space.full_seconds(30.0) == 10.0
     with pytest.raises(NoSpace):
         space.require(repair=False)
     space.require(repair=True)
-    space.seen(space.reserve, TOTAL, 40.0)
+    space.record_measurement(space.reserve, TOTAL, 40.0)
     assert space.full_seconds(41.0) is None

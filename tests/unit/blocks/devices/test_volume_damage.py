@@ -220,7 +220,7 @@ def test_fragments_of_the_other_volumes_stay_when_one_is_gone() -> None:
             assert (broken.read(index, lies) if number != gone else index.find(lies.key)) == (
                 lies.content if number != gone else None
             )
-        assert set(index.uses()) == {1, 2, 3, 4} - {gone}
+        assert set(index.get_usage()) == {1, 2, 3, 4} - {gone}
         index.close()
 
 

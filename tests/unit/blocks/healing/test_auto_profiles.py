@@ -157,7 +157,7 @@ async def test_block_stays_as_it_is_while_a_device_cannot_take_its_fragment(site
     assert len(site.queue.parked) == (obstacle != "down")
     site.nearly_full.clear()
     site.cluster.revive(other.node)
-    site.queue.unpark()
+    site.queue.retry_deferred()
     assert await site.heal() == "rs-2-2"
 
 

@@ -51,7 +51,7 @@ async def test_reports_lead_to_repair_when_fragments_are_damaged_or_gone(tmp_pat
     async with MemoryCluster(tmp_path) as cluster:
         heal = Heal(cluster)
         block = await heal.put()
-        places = cluster.topology.layouts[-1].places(block.block, 6)
+        places = cluster.topology.layouts[-1].assigned_devices(block.block, 6)
         await cluster.device(places[0]).delete([FragmentKey(block.block, 0)])
         device = cluster.device(places[1])
         place = device.volumes.place_of(FragmentKey(block.block, 1))
@@ -170,8 +170,8 @@ async def test_repair_deletes_nothing_but_what_its_own_update_gave_up(tmp_path: 
             ]
         )
         for _ in range(FAILURES_MAX):  # asked, it answers; for fragments it is left alone at this moment
-            heal.reader.latencies.began(home)
-            heal.reader.latencies.failed(home)
+            heal.reader.latencies.record_start(home)
+            heal.reader.latencies.record_failure(home)
         cluster.topology.set_health(loan.device, DeviceHealth.DOWN, since_ms=cluster.clock.unix_ms())
         owned = OwnedBlock(stored=block, bucket="b", key="k")
         (account,) = await heal.repairer.repair(GroupId(1), [owned], deadline=cluster.soon)
@@ -185,7 +185,7 @@ async def test_a_block_is_made_whole_elsewhere_when_its_own_device_is_full(
     async with MemoryCluster(tmp_path, nodes=7) as cluster:
         heal = Heal(cluster)
         block = await heal.put()
-        full = cluster.device(cluster.topology.layouts[-1].places(block.block, 6)[2])
+        full = cluster.device(cluster.topology.layouts[-1].assigned_devices(block.block, 6)[2])
         await full.delete([FragmentKey(block.block, 2)])
         heal.catalogue.rows[block.block] = replace(block, missing=(2,))
         monkeypatch.setattr(
@@ -279,7 +279,7 @@ async def test_a_loan_ends_when_the_newest_layout_places_the_fragment_where_it_l
         cluster.topology.relayout()
         await heal.heal()
         (row,) = heal.catalogue.rows.values()
-        assert not row.not_as_wanted
+        assert not row.lacks_target_redundancy
         assert await heal.get(row) == BIG
 
 
@@ -289,18 +289,18 @@ async def test_what_blocks_survive_is_counted_by_bucket_while_devices_are_down(t
         for _ in range(3):
             await heal.put()
         await heal.heal()
-        (known,) = heal.walker.survival("b")
+        (known,) = heal.walker.get_failure_tolerance("b")
         assert known.rows_tell
         cluster.kill(NodeId(5))
-        (known,) = heal.walker.survival("b")
+        (known,) = heal.walker.get_failure_tolerance("b")
         assert (known.rows_tell, known.counts) == (False, None), "not counted yet"
         await heal.put()
         await heal.heal()
-        (known,) = heal.walker.survival("b")
+        (known,) = heal.walker.get_failure_tolerance("b")
         assert known.counts == {1: 3, 2: 1}, "what was written since survives two, as promised"
-        assert heal.walker.survival("other")[0].counts == {}
+        assert heal.walker.get_failure_tolerance("other")[0].counts == {}
         cluster.revive(NodeId(5))
-        assert heal.walker.survival("b")[0].rows_tell
+        assert heal.walker.get_failure_tolerance("b")[0].rows_tell
 
 
 async def test_fallbacks_are_made_good_and_collected_when_their_devices_return(tmp_path: Path) -> None:
@@ -318,7 +318,7 @@ async def test_fallbacks_are_made_good_and_collected_when_their_devices_return(t
             cluster.revive(NodeId(node))
         await heal.heal()
         (row,) = heal.catalogue.rows.values()
-        assert (row.profile, row.not_as_wanted) == ("rs-4-2", False)
+        assert (row.profile, row.lacks_target_redundancy) == ("rs-4-2", False)
         await heal.run(heal.gc)
         assert await heal.fragments() == 6
         assert await heal.get(row) == BIG

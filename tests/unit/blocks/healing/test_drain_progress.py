@@ -14,7 +14,7 @@ from dwd.base.blocks import Handoff, Owner, StoredBlock, placement_of
 from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, stamp_of
 from dwd.base.policy import Policy
 from dwd.blocks.healing import drain_progress
-from dwd.blocks.healing.drain_progress import Remaining, remaining_on
+from dwd.blocks.healing.drain_progress import Remaining, count_remaining_blocks
 from dwd.blocks.healing.rebuildable import RebuildCheck, RebuildChecker
 from dwd.blocks.healing.recount import Recount
 from dwd.blocks.placement.core.layout import LayoutDevice
@@ -96,7 +96,7 @@ async def test_what_remains_is_exact_when_rows_have_loans_and_gaps(tmp_path: Pat
             )
         )
     for devices in ({DeviceId(1)}, {DeviceId(2), DeviceId(4)}, {DeviceId(6)}, {DeviceId(99)}, set()):
-        found = await remaining_on(OneShard(shard), topology, devices, deadline=1e9)
+        found = await count_remaining_blocks(OneShard(shard), topology, devices, deadline=1e9)
         expected = by_hand(topology, stored, devices)
         assert found.blocks == expected.blocks
         assert abs(found.bytes - expected.bytes) <= 150 * 6  # each scheme's bytes are rounded up once, not each block's
@@ -111,10 +111,10 @@ async def test_nothing_remains_when_all_rows_name_a_layout_without_the_device(
         PutObject(bucket="b", key="k", bucket_epoch=1, size=sum(b.length for b in whole), etag="e", blocks=tuple(whole))
     )
     gone = {DeviceId(1)}
-    assert (await remaining_on(OneShard(shard), topology, gone, deadline=1e9)).blocks > 0
+    assert (await count_remaining_blocks(OneShard(shard), topology, gone, deadline=1e9)).blocks > 0
     moved = shard.send(AdvanceBlocks(blocks=tuple(whole), layout_epoch=LayoutEpoch(2)))
     assert moved.count == len(whole)
-    assert await remaining_on(OneShard(shard), topology, gone, deadline=1e9) == Remaining()
+    assert await count_remaining_blocks(OneShard(shard), topology, gone, deadline=1e9) == Remaining()
     assert shard.send(AdvanceBlocks(blocks=tuple(whole), layout_epoch=LayoutEpoch(2))).count == 0
 
 
@@ -169,7 +169,7 @@ async def test_large_cluster_is_sampled_but_never_reported_empty_by_mistake(
     exact = by_hand(topology, stored, devices).blocks
     estimate = 5 * by_hand(topology, [row for row in stored if not placement_of(row.block) % 5], devices).blocks
     assert estimate != exact
-    remaining = await remaining_on(OneShard(shard), topology, devices, deadline=1e9)
+    remaining = await count_remaining_blocks(OneShard(shard), topology, devices, deadline=1e9)
     assert remaining.blocks == (exact if sample_is_empty else estimate)
 
 

@@ -56,7 +56,7 @@ class Region:
     async def counted(self) -> HealthCounts:
         while await self.worker.work() is Progress.BUSY:
             continue
-        return self.worker.tally()
+        return self.worker.get_health_counts()
 
 
 @pytest.fixture
@@ -94,7 +94,7 @@ async def test_rows_are_walked_page_by_page(region: Region, monkeypatch: pytest.
     region.add(8)
     region.down(6)
     assert await region.worker.work() is Progress.BUSY
-    assert region.worker.tally() == HealthCounts(), "half a count is not shown"
+    assert region.worker.get_health_counts() == HealthCounts(), "half a count is not shown"
     assert (await region.counted()).degraded == 8
 
 

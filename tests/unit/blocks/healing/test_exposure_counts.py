@@ -50,7 +50,7 @@ class Counting:
     async def tally(self) -> HealthCounts:
         for _ in range(50):
             if await self.worker.work() is Progress.IDLE:
-                return self.worker.tally()
+                return self.worker.get_health_counts()
         raise AssertionError("never idle")
 
 
@@ -65,7 +65,7 @@ async def test_blocks_count_as_degraded_when_nodes_die_and_at_risk_when_nothing_
         assert await counting.tally() == HealthCounts()
         cluster.kill(NodeId(6))
         assert await counting.tally() == HealthCounts(degraded=5, at_risk=0)
-        assert counting.worker.counting().degraded_buckets == {"b"}
+        assert counting.worker.sum_counts().degraded_buckets == {"b"}
         cluster.kill(NodeId(5))
         assert await counting.tally() == HealthCounts(degraded=5, at_risk=5)
         cluster.revive(NodeId(5))
@@ -119,4 +119,4 @@ async def test_joining_node_counts_nothing_without_a_shard_map(tmp_path: Path) -
     async with MemoryCluster(tmp_path) as cluster:
         counting = Counting(cluster)
         counting.catalogue.groups = Mock(side_effect=Unavailable("test.joining", "group 0 is not on this node"))
-        assert not counting.worker.counting().todo
+        assert not counting.worker.sum_counts().todo

@@ -68,7 +68,7 @@ class Site:
     async def copy(self, key: FragmentKey, source: DeviceId, target: DeviceId) -> None:
         volumes = self.cluster.device(source).volumes
         place = volumes.place_of(key)
-        raw = volumes.raw(key, place)
+        raw = volumes.read_raw(key, place)
         await self.cluster.device(target).volumes.put([(key, raw[: place.head], raw[place.head :])])
 
 
@@ -138,9 +138,9 @@ async def test_program_written_for_release_1_2_still_sweeps(site: Site) -> None:
         return worker.noted
 
     assert [await sweep(), await sweep()] == [1, 1]
-    dead_bytes = volumes.dead_in_newest()
+    dead_bytes = volumes.count_newest_dead_bytes()
     with patch.object(site.clock, "monotonic", return_value=site.clock.monotonic() + 25 * 3600):
         assert await sweep() == 0
     assert not await site.find_holders(orphan)
-    assert volumes.dead_in_newest() > dead_bytes
+    assert volumes.count_newest_dead_bytes() > dead_bytes
     assert volume_paths(volumes.files, volumes.directory) == {1: volumes.policy.path(1)}

@@ -71,17 +71,17 @@ async def test_copies_that_no_other_device_can_take_are_stranded_and_wait_once_t
         for _ in range(4):
             await heal.put(profile="replica-3")
         await heal.heal()
-        assert heal.walker.counting().stranded == 0
+        assert heal.walker.sum_counts().stranded == 0
         for device in cluster.devices_of(NodeId(3)):
             cluster.topology.views[device] = _draining(cluster.topology.views[device])
         cluster.topology.relayout()
         await heal.heal()
-        found = heal.walker.counting()
+        found = heal.walker.sum_counts()
         assert (found.stranded, found.waiting, found.degraded, found.todo) == (4, 0, 0, {})
         for device in cluster.devices_of(NodeId(3)):
             cluster.topology.set_health(device, DeviceHealth.DOWN, since_ms=1)
         await heal.heal()
-        found = heal.walker.counting()
+        found = heal.walker.sum_counts()
         assert (found.stranded, found.waiting, found.degraded) == (0, 4, 4)
 
 
@@ -112,7 +112,7 @@ async def test_the_old_copy_stays_when_the_new_one_cannot_be_read_back(
         assert heal.queue.parked
         assert [await heal.get(b) for b in blocks] == [BIG] * 6
         monkeypatch.undo()
-        heal.queue.unpark()
+        heal.queue.retry_deferred()
         await heal.heal()
         assert await on(cluster, NodeId(7)) == 0
 
@@ -206,7 +206,7 @@ async def test_a_copy_written_since_stays_when_an_older_one_is_to_be_deleted(tmp
     async with MemoryCluster(tmp_path) as cluster:
         heal = Heal(cluster)
         block = await heal.put()
-        device = cluster.device(cluster.topology.layouts[-1].places(block.block, 6)[0])
+        device = cluster.device(cluster.topology.layouts[-1].assigned_devices(block.block, 6)[0])
         key = FragmentKey(block.block, 0)
         (seen,) = [h for h in await device.held([block.block], verify=False) if h.key == key]
         place = device.volumes.place_of(key)
@@ -229,7 +229,7 @@ async def test_leftovers_of_writes_go_but_what_repair_wrote_there_stays(tmp_path
     async with MemoryCluster(tmp_path) as cluster:
         heal = Heal(cluster)
         block = await heal.put()
-        places = cluster.topology.layouts[-1].places(block.block, 6)
+        places = cluster.topology.layouts[-1].assigned_devices(block.block, 6)
         await cluster.device(places[0]).delete([FragmentKey(block.block, 0)])
         heal.store.reports.add(block, _owner(), 0, "missing")
         await heal.run(heal.reports)

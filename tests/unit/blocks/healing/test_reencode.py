@@ -74,7 +74,7 @@ async def test_blocks_survive_as_much_in_fewer_fragments_when_devices_are_down(
         places = list(locations(store(cluster).reader.topology, row).values())
         assert len(set(places)) == len(places) == parse_scheme(scheme).fragments - missing
         assert await read(cluster, row) == data
-        assert row.not_as_wanted == bool(wanted or row.handoffs or missing)
+        assert row.lacks_target_redundancy == bool(wanted or row.handoffs or missing)
 
 
 async def test_writes_fall_back_when_the_cluster_never_had_the_devices(tmp_path: Path) -> None:
@@ -106,7 +106,7 @@ async def test_blocks_are_stored_as_wanted_when_the_devices_return(tmp_path: Pat
         cluster.revive(NodeId(6))
         assert await upgrade(cluster, catalogue, row) is ReencodeResult.STORED
         (new,) = catalogue.rows.values()
-        assert (new.profile, new.wanted, new.not_as_wanted) == ("rs-4-2", "", False)
+        assert (new.profile, new.wanted, new.lacks_target_redundancy) == ("rs-4-2", "", False)
         assert new.block != row.block
         assert await read(cluster, new) == await read(cluster, row) == BIG, "readers of the old row are not cut off"
         assert list(catalogue.gc.values()) == [row]

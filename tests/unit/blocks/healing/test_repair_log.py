@@ -45,7 +45,7 @@ def found(ledger: RepairLog, **wanted: object) -> list[int]:
 def test_entries_come_back_as_they_were_noted_newest_first(tmp_path: Path) -> None:
     ledger = RepairLog(tmp_path / "heal.sqlite")
     for number in (1, 2):
-        ledger.note(entry(number))
+        ledger.record(entry(number))
     ledger.flush(ledger.take(), NOW)
     ledger.close()
     again = RepairLog(tmp_path / "heal.sqlite")
@@ -55,9 +55,9 @@ def test_entries_come_back_as_they_were_noted_newest_first(tmp_path: Path) -> No
 
 def test_entries_are_chosen_by_state_cause_bucket_and_block() -> None:
     ledger = RepairLog(":memory:")
-    ledger.note(entry(1, state=RepairState.PARKED))
-    ledger.note(entry(2, cause="rebalance"))
-    ledger.note(entry(3, bucket="other"))
+    ledger.record(entry(1, state=RepairState.PARKED))
+    ledger.record(entry(2, cause="rebalance"))
+    ledger.record(entry(3, bucket="other"))
     assert found(ledger, state="parked") == [1]
     assert found(ledger, cause="rebalance") == [2]
     assert found(ledger, bucket="other") == [3]
@@ -68,10 +68,10 @@ def test_entries_are_chosen_by_state_cause_bucket_and_block() -> None:
 def test_a_block_that_fails_again_and_again_takes_one_row_until_it_is_done() -> None:
     ledger = RepairLog(":memory:")
     for tries in range(1, 4):
-        ledger.note(entry(1, state=RepairState.FAILED, tries=tries, at_ms=NOW + tries))
+        ledger.record(entry(1, state=RepairState.FAILED, tries=tries, at_ms=NOW + tries))
     assert found(ledger) == [1]
     assert ledger.find(RepairFilter())[0].tries == 3
-    ledger.note(entry(1, at_ms=NOW + 9))
+    ledger.record(entry(1, at_ms=NOW + 9))
     assert [e.state for e in (found(ledger), ledger.find(RepairFilter()))[1]] == [RepairState.DONE, RepairState.FAILED]
 
 
@@ -79,14 +79,14 @@ def test_the_oldest_go_when_there_are_too_many_or_they_are_too_old(monkeypatch: 
     monkeypatch.setattr(ledgers, "ROWS_MAX", 3)
     ledger = RepairLog(":memory:")
     for number in range(1, 6):
-        ledger.note(entry(number))
-    ledger.note(entry(9, at_ms=NOW - AGE_MS_MAX - 1))
+        ledger.record(entry(number))
+    ledger.record(entry(9, at_ms=NOW - AGE_MS_MAX - 1))
     assert found(ledger) == [5, 4, 3]
 
 
 def test_a_ledger_that_cannot_be_read_is_begun_anew(tmp_path: Path) -> None:
     (tmp_path / "heal.sqlite").write_bytes(b"not a database" * 100)
     ledger = RepairLog(tmp_path / "heal.sqlite")
-    ledger.note(entry(1))
+    ledger.record(entry(1))
     assert found(ledger) == [1]
     ledger.close()

@@ -22,14 +22,14 @@ class Disk:
     def __init__(self) -> None:
         self.clock = ManualClock()
         self.pacing = Pacing(self.clock, ceiling=CEILING)
-        self.pacer = self.pacing.of(ONE)
+        self.pacer = self.pacing.get_pacer(ONE)
 
     async def clients(self, waits: float, *, looks: int) -> float:
         """The rate after so many looks with busy clients."""
         for _ in range(looks):
             self.clock.advance(pacing.LOOK_SECONDS)
             for _ in range(10):
-                self.pacer.client_waited(waits)
+                self.pacer.record_client_latency(waits)
             await self.pacer.admit(1, urgent=False)
         return self.pacer.rate
 

@@ -49,8 +49,8 @@ async def lose(heal: Heal, count: int, node: NodeId = TARGET) -> dict[FragmentKe
     device, lost = heal.cluster.device(home), {}
     while len(lost) < count:
         row = await heal.put()
-        places = heal.cluster.topology.layouts[-1].places(row.block, 6)
-        if home not in places or row.not_as_wanted:
+        places = heal.cluster.topology.layouts[-1].assigned_devices(row.block, 6)
+        if home not in places or row.lacks_target_redundancy:
             del heal.catalogue.rows[row.block]
             continue
         key = FragmentKey(row.block, places.index(home))
@@ -119,7 +119,7 @@ async def test_fragments_go_on_loan_when_the_target_never_reports(tmp_path: Path
         await heal.heal()
         assert [(len(row.handoffs), row.missing) for row in heal.catalogue.rows.values()] == [(1, ())] * 2
         heal.rebuilds.after.clear()
-        heal.queue.unpark()
+        heal.queue.retry_deferred()
         await heal.heal()
         assert await heal.whole()
 
@@ -131,7 +131,7 @@ async def test_no_block_is_parked_when_devices_changed_while_it_was_under_way(tm
 
         async def comes_back() -> None:
             heal.rebuilds.before.clear()
-            heal.queue.unpark()
+            heal.queue.retry_deferred()
             raise Unavailable("rpc.unavailable", "it was away")
 
         heal.rebuilds.before[TARGET] = comes_back

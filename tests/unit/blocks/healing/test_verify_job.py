@@ -79,7 +79,7 @@ async def test_verify_hands_bad_and_missing_fragments_to_repair(tmp_path: Any) -
     async with MemoryCluster(tmp_path) as cluster:
         stored = Stored(cluster)
         block = await stored.store()
-        places = cluster.topology.layouts[-1].places(block.block, 6)
+        places = cluster.topology.layouts[-1].assigned_devices(block.block, 6)
         counts, handed = await stored.count(pages=True)
         assert (counts["fragments_found"], counts["fragments_expected"], handed) == (6, 6, [])
         await cluster.device(places[0]).delete([FragmentKey(block.block, 0)])

@@ -10,8 +10,8 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.ids import NodeId
 from dwd.base.policy import CRITICALITIES, TIERS, Criticality, Policy, Tier
 from dwd.blocks.placement.core import choice
-from dwd.blocks.placement.core.choice import LADDERS, LOSSES, choose, fallbacks, shortfall, validate
-from dwd.blocks.placement.core.domains import Domains, domains_of, even_domains, spread, survived
+from dwd.blocks.placement.core.choice import LADDERS, LOSSES, choose, describe_shortfall, fallbacks, validate
+from dwd.blocks.placement.core.domains import Domains, compute_spread, compute_tolerance, domains_of, even_domains
 from dwd.blocks.placement.core.profiles import parse_profile
 
 CRITICALITY_ORDER = (Criticality.LOW, Criticality.NORMAL, Criticality.HIGH, Criticality.CRITICAL)
@@ -130,8 +130,8 @@ def test_reasons_name_tier_domains_and_what_more_would_take() -> None:
 )
 def test_a_policy_is_refused_when_it_cannot_be_kept(profile: str, shape: dict[str, int], missing: str) -> None:
     domains = even_domains(**shape)
-    assert missing in shortfall(parse_profile(profile), domains)
-    assert bool(missing) == bool(shortfall(parse_profile(profile), domains))
+    assert missing in describe_shortfall(parse_profile(profile), domains)
+    assert bool(missing) == bool(describe_shortfall(parse_profile(profile), domains))
     if not missing:
         assert validate(Policy(profile=profile), domains).profile.name == profile
         return
@@ -171,13 +171,13 @@ def test_fragments_lie_evenly_when_domains_are_uneven() -> None:
     )
     assert domains == Domains(zones=((2, 1), (3,)))
     assert str(domains) == "6 devices on 3 nodes in 2 zones"
-    found = spread(domains, 6)
+    found = compute_spread(domains, 6)
     assert (found.zones, found.nodes, found.devices) == ((3, 3), (3, 2, 1), (1,) * 6)
-    doubled = spread(domains, 8)
+    doubled = compute_spread(domains, 8)
     assert (sum(doubled.devices), max(doubled.devices)) == (8, 2)
-    assert survived(even_domains(nodes=6, zones=3), data=4, parity=2).zones == 1
-    assert survived(even_domains(nodes=3, devices=6), data=4, parity=2).nodes == 1
-    assert spread(Domains(zones=()), 3).devices == ()
+    assert compute_tolerance(even_domains(nodes=6, zones=3), data=4, parity=2).zones == 1
+    assert compute_tolerance(even_domains(nodes=3, devices=6), data=4, parity=2).nodes == 1
+    assert compute_spread(Domains(zones=()), 3).devices == ()
 
 
 def test_an_imagined_cluster_is_refused_when_it_cannot_be() -> None:

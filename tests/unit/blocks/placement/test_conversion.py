@@ -8,7 +8,7 @@ import pytest
 from dwd.base.policy import Policy, Tier
 from dwd.blocks.placement.core.capacity import compute_usable_bytes
 from dwd.blocks.placement.core.conversion import choose_cheaper_profile, choose_required_profile
-from dwd.blocks.placement.core.domains import even_domains, survived
+from dwd.blocks.placement.core.domains import compute_tolerance, even_domains
 from dwd.blocks.placement.core.layout import LayoutDevice
 from dwd.blocks.placement.core.movement import Load
 from dwd.blocks.placement.core.profiles import parse_scheme
@@ -53,7 +53,7 @@ def test_conversions_end_and_lose_nothing_when_the_block_fits():
         )
         while new := convert(history[-1], domains, tier):
             assert new not in history
-            before, after = (survived(domains, data=p.data, parity=p.parity) for p in (history[-1], new))
+            before, after = (compute_tolerance(domains, data=p.data, parity=p.parity) for p in (history[-1], new))
             if history[-1].fragments <= domains.devices:
                 assert min(after.devices - before.devices, after.nodes - before.nodes, after.zones - before.zones) >= 0
             history.append(new)

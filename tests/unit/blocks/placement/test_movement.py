@@ -64,7 +64,7 @@ def test_losses_survived_equal_brute_force_when_clusters_are_small(seed: int) ->
     before, after = (made(devices, [shuffled(rng, ids)[:5] for _ in range(4)], e) for e in (1, 2))
     for name in ("rs-2-2", "replica-3", "rs-2-3"):
         profile = parse_profile(name)
-        found = Movement(before, after, [load(name)]).survival(profile)
+        found = Movement(before, after, [load(name)]).compute_survival(profile)
         old, new = (
             [[lay.device_list(p)[i % lay.width] for i in range(profile.fragments)] for p in range(4)]
             for lay in (before, after)
@@ -83,7 +83,7 @@ def test_losses_survived_equal_brute_force_when_clusters_are_small(seed: int) ->
 
         assert found.before == expect([[(d,) for d in stripe] for stripe in old])
         assert found.after == expect([[(d,) for d in stripe] for stripe in new])
-        assert found.during == found.before.least(found.after)
+        assert found.during == found.before.min_with(found.after)
         assert found.at_worst == expect(mixed)
 
 

@@ -6,7 +6,7 @@ from dwd.base.blocks import Owner
 from dwd.base.ids import NodeId
 from dwd.base.policy import Policy
 from dwd.blocks.placement.policies import predict_conversions
-from dwd.blocks.placement.stored import read_loads, single_copy_buckets, stored_by_profile
+from dwd.blocks.placement.stored import count_single_copy_buckets, read_loads, stored_by_profile
 from dwd.meta.core.shard.commands import PutObject
 from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
 from tests.support.fakes.meta_nodes import soon
@@ -19,8 +19,8 @@ async def test_only_buckets_without_redundancy_are_counted(tmp_path: Path) -> No
         for name, profile in (("one", "none"), ("three", "replica-3"), ("any", "auto")):
             await node.service.create_bucket(ADMIN, name, policy=Policy(profile=profile), deadline=soon())
         async with MemoryCluster(tmp_path / "six") as six, MemoryCluster(tmp_path / "one", nodes=1) as one:
-            assert single_copy_buckets(node.meta.view, NodeTopology(six.topology, NodeId(1))) == 1
-            assert single_copy_buckets(node.meta.view, NodeTopology(one.topology, NodeId(1))) >= 2
+            assert count_single_copy_buckets(node.meta.view, NodeTopology(six.topology, NodeId(1))) == 1
+            assert count_single_copy_buckets(node.meta.view, NodeTopology(one.topology, NodeId(1))) >= 2
 
 
 async def test_plans_see_the_stored_schemes_of_every_bucket(tmp_path: Path, monkeypatch) -> None:

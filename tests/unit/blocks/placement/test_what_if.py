@@ -23,9 +23,9 @@ def members(count: int, zones: int = 1) -> list[LayoutDevice]:
 
 def test_nodes_are_added_with_the_usual_weight_and_ids_that_stay_the_same() -> None:
     added = AddedNode(name="n9", zone="z", rack="r", devices=2)
-    made = WhatIf(added=(added,)).of(members(3))[3:]
+    made = WhatIf(added=(added,)).apply_to(members(3))[3:]
     assert [(d.node, d.weight, d.zone, d.rack) for d in made] == [(added.node, 20, "z", "r")] * 2
-    assert made == WhatIf(added=(added,)).of(members(3))[3:]
+    assert made == WhatIf(added=(added,)).apply_to(members(3))[3:]
     assert len({d.device for d in made}) == 2
 
 
@@ -35,7 +35,7 @@ def test_nodes_and_devices_go_and_weights_change() -> None:
         removed_devices=frozenset({DeviceId(2)}),
         weights={DeviceId(3): 7, DeviceId(4): 0},
     )
-    assert [(d.device, d.weight) for d in what.of(members(5))] == [(3, 7), (5, 50)]
+    assert [(d.device, d.weight) for d in what.apply_to(members(5))] == [(3, 7), (5, 50)]
     assert not WhatIf()
 
 
@@ -52,7 +52,7 @@ def test_nodes_and_devices_go_and_weights_change() -> None:
 )
 def test_what_makes_no_sense_is_refused(what: WhatIf, error: type[Exception]) -> None:
     with pytest.raises(error):
-        what.of(members(3))
+        what.apply_to(members(3))
 
 
 def change(before: list[LayoutDevice], after: list[LayoutDevice], profile: str) -> Movement:
@@ -80,7 +80,7 @@ def equal(count: int, zones: int = 1) -> list[LayoutDevice]:
 def test_a_change_is_refused_when_it_takes_away_what_is_promised(
     before: int, after: int, profile: str, levels: list[str]
 ) -> None:
-    reasons = risk.refusals(change(equal(before), equal(after), profile))
+    reasons = risk.list_refusal_reasons(change(equal(before), equal(after), profile))
     assert [next(level for level in ("nodes", "devices") if level in reason) for reason in reasons] == levels
     assert all(profile in reason for reason in reasons)
 
@@ -88,7 +88,7 @@ def test_a_change_is_refused_when_it_takes_away_what_is_promised(
 def test_zones_that_are_survived_less_are_told_and_refused_nowhere() -> None:
     before = equal(9, zones=3)
     moved = change(before, [device for device in before if device.zone != "z2"], "rs-4-2")
-    assert risk.refusals(moved) == ()
+    assert risk.list_refusal_reasons(moved) == ()
     assert any("tolerated losses of zones drop from 1 to 0" in text for text in risk.warnings(moved))
     assert not any("racks" in text for text in risk.warnings(moved)), "racks say no more than zones here"
 
@@ -97,4 +97,4 @@ def test_a_first_layout_warns_when_devices_are_too_few() -> None:
     first = plan_layout(equal(3), epoch=LayoutEpoch(1), partitions=32)
     load = [Load(profile=parse_profile("rs-4-2"), data_bytes=0)]
     assert len(risk.warnings(Movement(None, first, load))) == 1
-    assert risk.refusals(Movement(None, first, load)) == ()
+    assert risk.list_refusal_reasons(Movement(None, first, load)) == ()

@@ -14,8 +14,8 @@ from dwd.blocks.healing.core.needs import Cause as Need
 from dwd.cluster.events.elections import Elections
 from dwd.cluster.events.repairs import Repairs
 from dwd.cluster.events.reporter import EVENTS_PER_SECOND, Reporter, Start
-from dwd.meta.core.absences import AbsenceKind, Notice, announcement
-from dwd.meta.core.command_versions import too_early
+from dwd.meta.core.absences import AbsenceKind, Notice, absence_command
+from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.events import table
 from dwd.meta.core.control.events.commands import Cause, RecordEvent
 from dwd.meta.core.control.rows import Liveness, SettingRow
@@ -101,7 +101,7 @@ async def test_election_blames_no_death_when_the_former_leader_is_up(
 
 
 async def test_election_blames_the_failover_when_the_former_leader_was_switched_off_after_it(bench: Bench) -> None:
-    notice = announcement(AbsenceKind.FAILOVER, THERE, Notice())
+    notice = absence_command(AbsenceKind.FAILOVER, THERE, Notice())
     rows = (SettingRow(name=notice.name, value=notice.value, changed=Stamp(0)),)
     bench.topology = replace(topology(node_row(1), node_row(2, liveness=Liveness.DOWN)), settings=rows)
     bench.win(range(2))
@@ -141,7 +141,7 @@ async def test_same_event_is_sent_again_when_its_outcome_is_unknown(bench: Bench
 
 
 async def test_event_is_dropped_when_control_keeps_no_history_yet(bench: Bench) -> None:
-    bench.error = too_early("RecordEvent", table.VERSION)
+    bench.error = version_needed_error("RecordEvent", table.VERSION)
     bench.win(range(1))
     assert len(await bench.run(20)) == 1
 
@@ -168,7 +168,7 @@ async def test_few_repairs_are_left_to_the_ledger(bench: Bench) -> None:
 def test_former_leader_is_remembered_while_nobody_leads() -> None:
     leadership = Leadership(HERE)
     for node, term in ((THERE, 1), (NO_NODE, 2)):
-        leadership.changed(node, Term(term))
+        leadership.set_leader(node, Term(term))
     won_before = leadership.won
-    leadership.changed(HERE, Term(2))
+    leadership.set_leader(HERE, Term(2))
     assert (won_before, leadership.won) == (None, Election(term=Term(2), former=THERE))

@@ -13,8 +13,8 @@ from dwd.meta.core import pins
 from dwd.meta.core.control.commands import SetShardMap
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import ShardRange
-from dwd.meta.core.membership import LeaderView, next_step, wanted
-from dwd.raft.core.configure import changed
+from dwd.meta.core.membership import LeaderView, compute_target_members, next_step
+from dwd.raft.core.configure import apply_member_changes
 from dwd.raft.core.types import ConfigurationChange, Member, MemberRole
 from tests.support.fakes.job_cluster import JobCluster, JobNode
 from tests.unit.cluster.sharding.world import EVEN, voters
@@ -83,7 +83,7 @@ class Groups:
         seen = LeaderView(
             leader=leader, configuration=present, caught_up=caught_up, missing=(), reachable=up, admissible=up
         )
-        step = next_step(wanted(self.topology, group, present), seen)
+        step = next_step(compute_target_members(self.topology, group, present), seen)
         if step is not None and step.hand_over:
             self.leaders[group] = step.hand_over
         elif step is not None:
@@ -91,11 +91,13 @@ class Groups:
             changes = [
                 ConfigurationChange(
                     kind=one.kind,
-                    member=present.on_node(one.node) or replace(new, node=one.node, replica=ReplicaId(one.node)),
+                    member=present.find_on_node(one.node) or replace(new, node=one.node, replica=ReplicaId(one.node)),
                 )
                 for one in step.changes
             ]
-            self.members[group] = changed(present, changes, leader=ReplicaId(leader), caught_up=lambda _: True)
+            self.members[group] = apply_member_changes(
+                present, changes, leader=ReplicaId(leader), caught_up=lambda _: True
+            )
             self.fewest_voters = min(self.fewest_voters, len(self.members[group].voters()))
 
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from dwd.cluster.sharding.core.budget import ChangeBudget
-from dwd.cluster.sharding.core.criteria import CRITERIA, Mode, effective
+from dwd.cluster.sharding.core.criteria import CRITERIA, Mode, resolve_mode
 from dwd.cluster.sharding.core.decisions import Action, Hold
 from dwd.cluster.sharding.core.facts import Load
 from dwd.cluster.sharding.core.keys import KeyLoad
@@ -34,7 +34,7 @@ def aggressive(*found: object, **settings: str) -> World:
     ],
 )
 def test_intelligent_mode_picks_by_the_number_of_nodes(nodes: int, mode: str) -> None:
-    assert effective(Mode.INTELLIGENT, nodes) == rules_of(nodes_in("a" * nodes)).mode == mode
+    assert resolve_mode(Mode.INTELLIGENT, nodes) == rules_of(nodes_in("a" * nodes)).mode == mode
 
 
 @pytest.mark.parametrize("mode", CRITERIA)
@@ -43,7 +43,7 @@ def test_shard_is_split_at_the_load_median_when_it_stays_above_the_limit_of_its_
     assert world.run(30, lambda _: limit - 1) == []
     ((window, decision),) = world.run(CRITERIA[mode].hot_windows, lambda _: limit)
     assert window == 30 + CRITERIA[mode].hot_windows
-    assert (decision.chosen, decision.arguments) == ("split at b/50", {"shard": "1", "at": KEYS[50].hex()})
+    assert (decision.outcome_text, decision.arguments) == ("split at b/50", {"shard": "1", "at": KEYS[50].hex()})
 
 
 @pytest.mark.parametrize("settings", [{"mode": "manual"}, {"mode": "aggressive", "paused": "on"}])
@@ -53,7 +53,7 @@ def test_nothing_is_decided_when_manual_or_paused(settings: dict[str, str]) -> N
 
 @pytest.mark.parametrize("load", [Load(log_bytes=9 << 20), Load(processor=0.3), Load(reads=500, writes=500)])
 def test_each_measure_of_load_splits(load: Load) -> None:
-    assert [decision.chosen for _, decision in aggressive(shard(1, load=load)).run(3)] == ["split at b/50"]
+    assert [decision.outcome_text for _, decision in aggressive(shard(1, load=load)).run(3)] == ["split at b/50"]
 
 
 def test_streak_outlasts_a_waver_but_not_a_lull() -> None:
@@ -95,7 +95,7 @@ def test_large_shard_is_split_at_the_key_median_even_beside_a_hot_key() -> None:
     world = aggressive(shard(1, objects=6_000_000, load=Load(reads=2_000)))
     world.keys = with_hot_key(0.9)
     ((_, decision),) = world.run(3)
-    assert (decision.chosen, decision.arguments) == ("split at the key median", {"shard": "1"})
+    assert (decision.outcome_text, decision.arguments) == ("split at the key median", {"shard": "1"})
     assert aggressive(shard(1, objects=1, bytes=1 << 50)).run(5) == []
 
 
@@ -117,7 +117,7 @@ def test_budget_allows_the_first_change_and_holds_the_next_for_a_day() -> None:
 
 def test_clock_that_was_days_ahead_holds_nothing_up() -> None:
     world = aggressive(shard(1, objects=6_000_000))
-    world.ledger = ChangeBudget().charged(10**9, EPOCH_MS + 2 * DAY_MS, begins_gap=True)
+    world.ledger = ChangeBudget().with_charge(10**9, EPOCH_MS + 2 * DAY_MS, begins_gap=True)
     assert world.run(3)[0][1].held is None
 
 
@@ -126,7 +126,7 @@ def test_dry_run_and_a_live_job_are_told_once_each() -> None:
     world.job = "j7"
     assert [decision.held for _, decision in world.run(9, lambda _: 5_000)] == [Hold.OTHER_JOB]
     world.job = ""
-    assert [decision.chosen for _, decision in world.run(9)] == ["do not split at b/50: dry run"]
+    assert [decision.outcome_text for _, decision in world.run(9)] == ["do not split at b/50: dry run"]
     assert world.ledger == ChangeBudget()
 
 
@@ -160,7 +160,7 @@ def test_neighbours_stay_apart_when_they_are_warm_or_large_together(facts: dict[
 
 def test_merge_is_given_up_when_its_plan_warns() -> None:
     ((_, merge),) = aggressive(*shards(2)).run(60)
-    assert (merge.warned(()).held, merge.warned(("backups begin anew",)).held) == (None, Hold.REFUSED)
+    assert (merge.with_warnings(()).held, merge.with_warnings(("backups begin anew",)).held) == (None, Hold.REFUSED)
 
 
 def test_shard_that_is_busy_once_a_day_is_not_merged_at_night() -> None:
@@ -174,7 +174,7 @@ def test_rising_load_is_split_before_it_reaches_the_limit_only_when_predictive()
 
     world = World(nodes_in("aaa", mode="predictive"), [shard(1)])
     window, decision = world.run(50, rising)[0]
-    assert (decision.chosen, 800 <= rising(window) < 900) == ("split at b/50", True)
+    assert (decision.outcome_text, 800 <= rising(window) < 900) == ("split at b/50", True)
     assert "the forecast reaches the limit of 1,000 in 8 min" in decision.seen
     assert aggressive().run(56, rising) == []
 
@@ -196,5 +196,5 @@ def test_halves_inherit_the_seasons_of_their_shard() -> None:
     learnt = world.balancer.watches[world.shards[0].group].forecaster.seasons
     world.shards = [shard(2, end=b"b\0m"), shard(3, b"b\0m")]
     world.run(1)
-    assert learnt.have_shape
+    assert learnt.has_daily_pattern
     assert [watch.forecaster.seasons for watch in world.balancer.watches.values()] == [learnt.for_other_shard()] * 2

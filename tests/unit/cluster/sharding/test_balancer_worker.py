@@ -91,7 +91,7 @@ async def test_reads_and_writes_are_measured_with_their_cost(steered: Steered) -
     shard = await steered.survey.shard(SHARD)
     assert (shard.load.reads, shard.load.writes) == pytest.approx((2, 0.5))
     assert min(shard.load.log_bytes, shard.load.processor) > 0
-    assert (await steered.survey.keys(shard)).hot[0].key == b"b\0hot"
+    assert (await steered.survey.read_key_load(shard)).hot[0].key == b"b\0hot"
 
 
 async def test_hot_shard_gets_a_job_with_a_decision_an_event_and_a_gap(steered: Steered) -> None:
@@ -101,7 +101,7 @@ async def test_hot_shard_gets_a_job_with_a_decision_an_event_and_a_gap(steered: 
     assert (job.kind, job.asked_by, b"b\x00050" < at < b"b\x00070") == ("shard.split", "shards.steering", True)
     assert (row.job, row.chosen) == (f"j{job.job}", f"split at b/{at[2:].decode()}")
     assert row.considered[-1] == "backups begin anew"
-    assert (await steered.store.ledger())[0].changed_unix_ms == steered.clock.unix_ms()
+    assert (await steered.store.read_budget())[0].changed_unix_ms == steered.clock.unix_ms()
     decided, started = (await steered.meta.read(ListEvents(about=("group/1",)), deadline=soon())).events[-2:]
     assert (decided.kind, started.kind) == ("shard.decided", "job.started")
     assert steered.worker.notable_loads() == {SHARD: pytest.approx(2)}
@@ -132,12 +132,12 @@ async def test_refused_job_costs_no_budget_and_history_is_bounded(
     steered.refusal = "another one is"
     await steered.windows(10, reads=70)
     assert [row.considered[-1] for row in await steered.store.decisions(0, 9)] == ["another one is"]
-    assert (await steered.store.ledger())[0] == ChangeBudget()
+    assert (await steered.store.read_budget())[0] == ChangeBudget()
 
 
 async def test_leader_that_has_missed_a_charge_of_another_starts_nothing(steered: Steered) -> None:
     await steered.windows(2)
-    await steered.store.charge(ChangeBudget(changed_unix_ms=steered.clock.unix_ms()), 0)
+    await steered.store.save_budget(ChangeBudget(changed_unix_ms=steered.clock.unix_ms()), 0)
     await steered.windows(1)
     assert steered.meta.view.live_jobs() == ()
 
@@ -149,7 +149,7 @@ async def test_next_leader_knows_the_seasons(steered: Steered) -> None:
     learnt = steered.worker.watches[SHARD].forecaster.seasons
     steered.lead_anew()
     await steered.windows(1, reads=0)
-    assert learnt.have_shape
+    assert learnt.has_daily_pattern
     assert steered.worker.watches[SHARD].forecaster.seasons == learnt
 
 

@@ -28,8 +28,8 @@ def office(minute: int) -> float:
 def test_trend_is_followed_through_noise() -> None:
     rng = SeededRng(3)
     forecaster = taught(lambda minute: 10 * minute + rng.uniform(-8, 8), range(61))
-    assert forecaster.ahead(HORIZON) == pytest.approx(700, rel=0.05)
-    assert forecaster.trusted
+    assert forecaster.forecast(HORIZON) == pytest.approx(700, rel=0.05)
+    assert forecaster.is_accurate
 
 
 def test_error_is_that_of_forecasts_made_one_horizon_earlier() -> None:
@@ -37,18 +37,18 @@ def test_error_is_that_of_forecasts_made_one_horizon_earlier() -> None:
     assert forecaster.error is None
     taught(lambda _: 200, range(14, 15), forecaster)
     assert forecaster.error == pytest.approx(0.5)
-    assert not forecaster.trusted
-    assert taught(lambda _: 200, range(15, 60), forecaster).trusted
+    assert not forecaster.is_accurate
+    assert taught(lambda _: 200, range(15, 60), forecaster).is_accurate
 
 
 def test_morning_is_foreseen_on_the_second_day() -> None:
     forecaster = taught(office, range(DAY + 9 * 60 - 4))
-    assert (forecaster.load, forecaster.crossing(900), forecaster.trusted) == (100, 5, True)
+    assert (forecaster.load, forecaster.predict_windows_to_limit(900), forecaster.is_accurate) == (100, 5, True)
 
 
 def test_weekend_is_told_from_weekdays_after_some_weeks() -> None:
     seasons = taught(office, range(0, 28 * DAY, 15)).seasons
-    monday, saturday = (seasons.expected((day * DAY + 12 * 60) // 15) or 0 for day in (28, 33))
+    monday, saturday = (seasons.predict_load((day * DAY + 12 * 60) // 15) or 0 for day in (28, 33))
     assert (monday, saturday) == pytest.approx((1_000, 100), rel=0.25)
     assert from_json(Seasons, to_json(seasons)) == seasons
     assert len(to_json(seasons)) < 2_500
@@ -57,8 +57,8 @@ def test_weekend_is_told_from_weekdays_after_some_weeks() -> None:
 def test_half_of_a_shard_expects_half_of_its_morning() -> None:
     seasons = taught(office, range(0, DAY + 60, 15)).seasons.for_other_shard()
     half = taught(lambda minute: office(minute) / 2, range(DAY + 8 * 60, DAY + 9 * 60 - 4), Forecaster(seasons, 60))
-    assert half.ahead(HORIZON) == pytest.approx(500, rel=0.05)
+    assert half.forecast(HORIZON) == pytest.approx(500, rel=0.05)
 
 
 def test_idle_shard_has_nothing_to_keep() -> None:
-    assert not taught(lambda _: 0, range(0, 2 * DAY, 15)).seasons.have_shape
+    assert not taught(lambda _: 0, range(0, 2 * DAY, 15)).seasons.has_daily_pattern

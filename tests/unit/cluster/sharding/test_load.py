@@ -7,8 +7,8 @@ from collections.abc import Iterable
 import pytest
 
 from dwd.base.ids import GroupId, NodeId
-from dwd.cluster.sharding.core.facts import Leadership, Load, Report, combined
-from dwd.cluster.sharding.core.keys import HotKey, KeyLoad, Median, Spread, key_text, load_median, summed
+from dwd.cluster.sharding.core.facts import Leadership, Load, Report, combine_shard_reports
+from dwd.cluster.sharding.core.keys import HotKey, KeyLoad, Median, Spread, find_load_median, key_text, sum_key_loads
 from dwd.cluster.sharding.core.windows import Windows
 from dwd.cluster.sharding.rpc.reports import decode_report, encode_report
 from dwd.meta.core.control.rows import ShardRange
@@ -26,10 +26,10 @@ def median_after(*windows: Iterable[int], trickle: float = 0.0) -> Median:
     meter, replica, now = Meter(), Windows(0.0), 0.0
     for now, keys in zip(range(60, 10_000, 60), windows, strict=False):
         for key in keys:
-            meter.answered(SHARD, HeadObject(bucket="b", key=f"{key:05}"), 0.0)
+            meter.record_query(SHARD, HeadObject(bucket="b", key=f"{key:05}"), 0.0)
         replica.add(meter.take()[SHARD])
         replica.close(now, 60)
-    return load_median(replica.keys(now, with_writes=True), b"", LAST, trickle=trickle)
+    return find_load_median(replica.keys(now, with_writes=True), b"", LAST, trickle=trickle)
 
 
 def test_load_is_true_at_once_and_then_fades_by_half_a_window() -> None:
@@ -66,7 +66,7 @@ def test_rising_names_a_single_key_and_a_trickle_have_no_median() -> None:
 
 def test_replica_that_does_not_list_a_key_adds_its_bound_to_the_error() -> None:
     one = KeyLoad(operations=50, hot=(HotKey(key=b"k", operations=30, error=1),), unlisted=1)
-    both = summed([one, KeyLoad(operations=50, unlisted=2)])
+    both = sum_key_loads([one, KeyLoad(operations=50, unlisted=2)])
     assert (both.hot, both.unlisted) == ((HotKey(key=b"k", operations=32, error=3),), 3)
 
 
@@ -77,7 +77,9 @@ def test_reports_cross_the_wire_and_the_leader_of_the_later_term_is_believed() -
 
     reports = [report(1, 4), report(2, 5), report(3, 0)]
     assert [decode_report(one.node, encode_report(one)) for one in reports] == reports
-    led, silent = combined([ShardRange(start=b"", group=SHARD), ShardRange(start=b"m", group=GroupId(2))], reports)
+    led, silent = combine_shard_reports(
+        [ShardRange(start=b"", group=SHARD), ShardRange(start=b"m", group=GroupId(2))], reports
+    )
     assert (led.leader, led.objects, led.load.reads, led.end, led.voters) == (2, 5, 6, b"m", (1, 2, 3))
     assert (silent.leader, silent.end) == (0, LAST)
 

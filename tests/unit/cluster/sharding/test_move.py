@@ -11,7 +11,7 @@ import pytest
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, JobId, NodeId, hex_id
 from dwd.meta.core import pins
-from dwd.meta.core.absences import AbsenceKind, Notice, announcement
+from dwd.meta.core.absences import AbsenceKind, Notice, absence_command
 from dwd.meta.core.control.commands import AskJob, SetSetting
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.rows import Liveness
@@ -166,7 +166,7 @@ async def test_pinned_shard_stays_pinned_on_its_new_members() -> None:
 @virtually
 async def test_failed_over_node_is_no_target() -> None:
     moving = Moving()
-    moving.control(announcement(AbsenceKind.FAILOVER, NodeId(4), Notice()))
+    moving.control(absence_command(AbsenceKind.FAILOVER, NodeId(4), Notice()))
     assert await moving.refusal() == "shard.bad_target"
     assert await moving.refusal({"shard": "1", "from": "n1"}) == "shard.no_target"
 
@@ -175,6 +175,6 @@ async def test_failed_over_node_is_no_target() -> None:
 async def test_replica_leaves_a_failed_over_node_by_force_when_its_quorum_is_failed_over_too() -> None:
     moving = Moving()
     for node in (1, 2, 3):
-        moving.control(announcement(AbsenceKind.FAILOVER, NodeId(node), Notice()))
+        moving.control(absence_command(AbsenceKind.FAILOVER, NodeId(node), Notice()))
     assert await moving.refusal() == "raft.quorum_at_risk"
     assert (await moving.kind.plan(MOVE, force=True)).steps

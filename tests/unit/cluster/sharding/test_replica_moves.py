@@ -9,7 +9,7 @@ from dwd.base.ids import GroupId, NodeId, Stamp, stamp_of
 from dwd.cluster.sharding.core.facts import Load
 from dwd.cluster.sharding.core.replica_moves import next_move
 from dwd.meta.core import pins
-from dwd.meta.core.absences import AbsenceKind, Notice, announcement
+from dwd.meta.core.absences import AbsenceKind, Notice, absence_command
 from dwd.meta.core.control.rows import Liveness, SettingRow
 from tests.support.fakes.manual_clock import EPOCH_MS
 from tests.unit.cluster.sharding.world import World, nodes_in, shards
@@ -64,7 +64,7 @@ def test_busy_nodes_are_relieved_and_then_all_comes_to_rest() -> None:
 
 def test_pinned_shard_and_preferred_leader_stay() -> None:
     world = world_of("a" * 10, 4)
-    pin = pins.encode_pin(pins.as_it_is(GroupId(1), world.shards[0].members))
+    pin = pins.encode_pin(pins.pin_current_members(GroupId(1), world.shards[0].members))
     row = SettingRow(name=pins.setting_of(GroupId(1)), value=pin, changed=Stamp(0))
     world.topology = replace(world.topology, settings=(*world.topology.settings, row))
     first, *others = world.shards[0].members.members
@@ -85,7 +85,7 @@ def test_nothing_moves_while_a_voter_is_down_or_the_new_node_has_just_come() -> 
 
 
 def test_node_that_is_failed_over_gets_no_replica() -> None:
-    world, notice = world_of("a" * 6, 4), announcement(AbsenceKind.FAILOVER, NodeId(6), Notice())
+    world, notice = world_of("a" * 6, 4), absence_command(AbsenceKind.FAILOVER, NodeId(6), Notice())
     row = SettingRow(name=notice.name, value=notice.value, changed=Stamp(0))
     world.topology = replace(world.topology, settings=(*world.topology.settings, row))
     assert world.run(10) == []

@@ -89,10 +89,12 @@ class World:
             concerned=self.concerned,
         )
         self.balancer.observe(seen)
-        decisions = self.balancer.decide(seen, {one.group: self.keys for one in self.balancer.keys_wanted(seen)})
+        decisions = self.balancer.decide(
+            seen, {one.group: self.keys for one in self.balancer.list_split_candidates(seen)}
+        )
         for decision in decisions:
             if decision.held is None:
-                self.ledger = self.ledger.charged(decision.keys, self.now_ms, begins_gap=decision.keeps_gap)
+                self.ledger = self.ledger.with_charge(decision.keys, self.now_ms, begins_gap=decision.keeps_gap)
                 self._carry_out(decision)
         return decisions
 

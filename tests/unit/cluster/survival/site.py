@@ -34,7 +34,7 @@ from dwd.meta.core.control.commands import AddDevice, ApplyLayout, UpdateNode
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Domain, Liveness, NodeAddresses
-from dwd.meta.core.membership import wanted
+from dwd.meta.core.membership import compute_target_members
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.meta.jobs.kinds import JobKind
@@ -75,7 +75,7 @@ class Site:
         devices = layout_devices(list(self.blocks.devices().values()))
         layout = plan_layout(devices, epoch=LayoutEpoch(1), partitions=16)
         self.apply(ApplyLayout(epoch=layout.epoch, layout=encode_layout(layout)))
-        voters = wanted(self.topology(), CONTROL_GROUP, Configuration(members=())).voters
+        voters = compute_target_members(self.topology(), CONTROL_GROUP, Configuration(members=())).voters
         self.voters = dict.fromkeys(cluster.machines, voters)
         self.leader = dict.fromkeys(cluster.machines, NodeId(1))
 

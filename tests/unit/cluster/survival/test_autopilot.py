@@ -16,7 +16,7 @@ from dwd.blocks.healing.core.needs import is_dead
 from dwd.cluster.survival.autopilot import Autopilot
 from dwd.cluster.survival.core.dead import AUTOPILOT, GRACE
 from dwd.cluster.survival.maintenance import Maintenance
-from dwd.meta.core.absences import AbsenceKind, Notice, absences, announcement
+from dwd.meta.core.absences import AbsenceKind, Notice, absence_command, absences
 from dwd.meta.core.control.commands import AskJob, CreateJob, SetSetting
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.job_rows import JobState, JobWish
@@ -58,13 +58,13 @@ class Watch:
 
     def in_maintenance(self, node: int) -> bool:
         found = absences(self.site.topology(), AbsenceKind.MAINTENANCE).get(NodeId(node))
-        return found is not None and found.holds(self.now_ms())
+        return found is not None and found.is_active(self.now_ms())
 
     def is_rebuilt(self, node: int) -> bool:
         return is_dead(self.site.blocks.devices()[DeviceId(100 + node)], self.site.cluster.clock.unix_ms(), 1000)
 
     async def waits_for(self) -> str:
-        return (await self.autopilot.review())[0].waits_for
+        return (await self.autopilot.review_dead_nodes())[0].waits_for
 
 
 @virtual
@@ -79,7 +79,7 @@ async def test_dead_nodes_are_removed_after_the_grace_and_one_at_a_time() -> Non
     await watch.passes(3 * GRACE_SECONDS)
     assert watch.removals() == ["n5"]
     assert watch.proposed(CreateJob)[0].asked_by == "autopilot"
-    assert "node.remove is in progress" in (await watch.autopilot.review())[1].waits_for
+    assert "node.remove is in progress" in (await watch.autopilot.review_dead_nodes())[1].waits_for
 
 
 @virtual
@@ -124,7 +124,7 @@ async def test_the_last_node_of_a_zone_is_removed_only_where_no_goal_needs_the_z
 @virtual
 async def test_a_node_that_is_failed_over_is_never_removed() -> None:
     watch = Watch()
-    watch.site.apply(announcement(AbsenceKind.FAILOVER, NodeId(5), Notice()))
+    watch.site.apply(absence_command(AbsenceKind.FAILOVER, NodeId(5), Notice()))
     watch.site.down(5)
     await watch.passes(2 * GRACE_SECONDS)
     assert watch.removals() == []
@@ -184,7 +184,7 @@ async def test_maintenance_that_is_ended_leaves_nothing_behind_and_a_renewed_one
     assert first.node == 5
     await watch.maintenance.begin([watch.row(5)], 600, by="ann", reason="")
     with pytest.raises(Conflict):
-        watch.site.apply(first.withdrawal())
+        watch.site.apply(first.removal_command())
 
 
 @pytest.mark.parametrize(("seconds", "reason"), [(8 * 86_400, ""), (60, "two\nlines"), (60, "x" * 101)])

@@ -14,7 +14,7 @@ from dwd.base.errors import Conflict, DwError, SafetyRefused
 from dwd.base.ids import GroupId, NodeId
 from dwd.cluster.survival.assessor import Assessor
 from dwd.cluster.survival.core.snapshot import BlockCounts
-from dwd.meta.core.absences import AbsenceKind, Notice, announcement, not_leading
+from dwd.meta.core.absences import AbsenceKind, Notice, absence_command, barred_from_leading
 from dwd.meta.core.control.commands import AskJob, UpdateNode
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.records.commands import SetRecord
@@ -157,7 +157,7 @@ async def test_a_relieved_node_is_spared_for_a_while_and_is_the_last_resort() ->
     assert not doors(at)
     await at.carry_out("failover.node", node="n3")
     assert set(at.leader.values()) == {1, 2}
-    assert not_leading(at.topology(), at.cluster.clock.unix_ms() + 600_000) == {3}
+    assert barred_from_leading(at.topology(), at.cluster.clock.unix_ms() + 600_000) == {3}
 
 
 @pytest.mark.parametrize(
@@ -296,7 +296,7 @@ def prepare(cluster: JobCluster, *, away: bool) -> None:
     cluster.kill = kill  # type: ignore[method-assign]
     if away:
         at.leader = dict.fromkeys(at.leader, NodeId(2))
-        at.apply(announcement(AbsenceKind.FAILOVER, NodeId(1), Notice(closed=True)))
+        at.apply(absence_command(AbsenceKind.FAILOVER, NodeId(1), Notice(closed=True)))
 
 
 @pytest.mark.parametrize(

@@ -16,8 +16,8 @@ from dwd.cluster.survival.core.goal_check import require_achievable
 from dwd.cluster.survival.core.goals import BucketGoal, GoalChecker, GoalState, GoalStatus
 from dwd.cluster.survival.core.loss_analysis import LossAnalysis
 from dwd.cluster.survival.core.snapshot import BlockCounts, block_counts_of
-from dwd.cluster.survival.core.tree import tree_of
-from dwd.meta.core.absences import AbsenceKind, Notice, announcement
+from dwd.cluster.survival.core.tree import build_domain_tree
+from dwd.meta.core.absences import AbsenceKind, Notice, absence_command
 from dwd.meta.core.shard.queries import Holding
 from dwd.raft.core.types import Configuration, MemberRole
 from tests.unit.cluster.survival.site import THREE_ZONES, Site, site, virtual
@@ -27,7 +27,7 @@ UNEVEN = ("a/r1", "a/r1", "a/r2", "b/r1", "b/r2", "c", "c")
 
 def verdict(at: Site, goal: Goal, profile: str = "auto") -> GoalStatus:
     aim = BucketGoal(bucket="photos", policy=Policy(profile=profile, goal=goal), shards=(GroupId(1),), stock=at.stock)
-    return GoalChecker(at.picture()).judge(aim)
+    return GoalChecker(at.picture()).check_goal(aim)
 
 
 def check(at: Site, goal: Goal, profile: str = "auto") -> None:
@@ -49,7 +49,7 @@ async def test_every_cost_is_what_counting_each_partition_by_hand_gives(stored: 
                 gone = [view for view in picture.devices if view.node in off or domain_of(view, level) == domain]
                 worst = max(sum(view.device in stripe for view in gone) for stripe in stripes)
                 votes = len(picture.groups[0].voters - {view.node for view in gone}) - 3
-                cost = outlook.cost(level, domain)
+                cost = outlook.compute_loss_cost(level, domain)
                 assert (cost.fragments_spare, bool(cost.unreadable)) == (scheme.parity - worst, worst > scheme.parity)
                 assert (cost.votes_spare, len(cost.stopped)) == (votes, 3 if votes < 0 else 0)
 
@@ -62,18 +62,18 @@ async def test_a_group_stops_with_its_last_copy_although_witnesses_are_a_quorum(
     outlook = LossAnalysis(
         replace(picture, groups=(replace(picture.groups[0], configuration=Configuration(members=members)),))
     )
-    assert outlook.cost(Goal.NODE, first.node).stopped == (CONTROL_GROUP,)
-    assert outlook.cost(Goal.NODE, others[0].node).stopped == ()
+    assert outlook.compute_loss_cost(Goal.NODE, first.node).stopped == (CONTROL_GROUP,)
+    assert outlook.compute_loss_cost(Goal.NODE, others[0].node).stopped == ()
 
 
 @virtual
 async def test_the_tree_sums_fill_and_health_upwards_and_leaves_out_racks_nobody_named() -> None:
     at = site(UNEVEN)
     at.down(3)
-    at.apply(announcement(AbsenceKind.MAINTENANCE, NodeId(3), Notice(seconds=60)))
+    at.apply(absence_command(AbsenceKind.MAINTENANCE, NodeId(3), Notice(seconds=60)))
     rows = [
         (depth, b.name, b.health, b.notes, b.used_bytes)
-        for depth, b in tree_of(at.picture()).walk()
+        for depth, b in build_domain_tree(at.picture()).walk()
         if b.level != "device"
     ]
     assert rows[:7] == [
@@ -152,5 +152,5 @@ async def test_a_goal_is_checked_when_set(places: tuple[str, ...], goal: Goal, p
 async def test_a_silent_node_counts_as_lost_before_control_has_noted_it() -> None:
     picture = site().picture()
     silent = replace(picture, spaces={device: space for device, space in picture.spaces.items() if device != 106})
-    assert LossAnalysis(silent).cost(Goal.ZONE, "z1").unreadable == ("rs-4-2",)
-    assert [one.name for _, one in tree_of(silent).walk() if one.health == "unreachable"][:1] == ["n6"]
+    assert LossAnalysis(silent).compute_loss_cost(Goal.ZONE, "z1").unreadable == ("rs-4-2",)
+    assert [one.name for _, one in build_domain_tree(silent).walk() if one.health == "unreachable"][:1] == ["n6"]

@@ -21,7 +21,7 @@ def stalls(monkeypatch: pytest.MonkeyPatch) -> Stalls:
 
 def is_stalled(stalls: Stalls, kind: str, *, step: int = 0, cursor: bytes = b"", blocker: str = "") -> bool:
     row = Mock(job=1, kind=kind, state=JobState.RUNNING, step=step, done=0, cursor=cursor, blocker=blocker, updated=0)
-    return any(seconds for _, seconds, _ in stalls.of_jobs([row], 2**42))
+    return any(seconds for _, seconds, _ in stalls.job_gauges([row], 2**42))
 
 
 def test_mirror_is_stalled_from_a_failure_until_it_recovers(stalls: Stalls) -> None:

@@ -83,7 +83,7 @@ def test_strangers_add_little_to_the_trail_however_long_they_go_on(watched: Watc
 
 async def test_strangers_cannot_fill_the_trail_by_announcing_changes(watched: Watched) -> None:
     async def write(who: str) -> None:
-        async with watched.middleware.passing(
+        async with watched.middleware.wrap_request(
             Request(door=Interface.S3, who=who, effect=Effect.WRITE, bucket="strict")
         ):
             raise PermissionDenied("objects.access_denied", "no")
@@ -100,7 +100,7 @@ async def test_strangers_cannot_fill_the_trail_by_announcing_changes(watched: Wa
 async def test_failures_of_a_stranger_are_counted_too(watched: Watched) -> None:
     for _ in range(2 * SINGLES_PER_SOURCE):
         with pytest.raises(InvalidArgument):
-            async with watched.middleware.passing(Request(door=Interface.S3, effect=Effect.READ, bucket="strict")):
+            async with watched.middleware.wrap_request(Request(door=Interface.S3, effect=Effect.READ, bucket="strict")):
                 raise InvalidArgument("s3.invalid_argument", "no")
     watched.witness.close_period()
     assert counts(watched) == [1] * SINGLES_PER_SOURCE + [SINGLES_PER_SOURCE]
@@ -121,7 +121,7 @@ async def test_key_is_recorded_once_for_each_address_and_period(watched: Watched
 
 async def test_administrative_act_goes_on_without_the_trail_and_is_recorded_later(watched: Watched) -> None:
     watched.trail.quorum = False
-    async with watched.middleware.passing(
+    async with watched.middleware.wrap_request(
         Request(door=Interface.GRPC, action="A/Mend", who="x", effect=Effect.ADMIN, bucket="strict")
     ):
         pass
@@ -137,7 +137,7 @@ async def test_broken_check_refuses_and_broken_observer_harms_nobody(watched: Wa
     watched.middleware.observers.insert(0, broken)
     watched.middleware.checks.append(broken)
     with pytest.raises(ValueError):
-        async with watched.middleware.passing(Request(door=Interface.S3)):
+        async with watched.middleware.wrap_request(Request(door=Interface.S3)):
             pytest.fail("the work began")
     assert [one.code for one in watched.seen] == ["doors.broken_off"]
 
@@ -147,7 +147,7 @@ def test_daemon_is_told_what_a_worker_finished() -> None:
     request = Request(
         door=Interface.S3, who="user/ann", address="10.1.2.3", key="\udcff", size=3, headers={"a": "hush"}
     )
-    finished.add(request.part(Effect.DELETE, "b", "\udcff"))
+    finished.add(request.create_subrequest(Effect.DELETE, "b", "\udcff"))
     encoded = finished.take()
     (told,) = decode_finished(encoded)
     assert (told.who, told.effect, told.key, told.whole is None) == ("user/ann", Effect.DELETE, "\udcff", False)

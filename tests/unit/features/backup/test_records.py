@@ -77,9 +77,9 @@ async def test_secret_stays_when_the_value_changes_and_the_keyring_rotates(node:
     assert b"sesame" not in box.box
     kept = await notes.find("n")
     assert kept
-    ring.adopt(ring.rotated())
-    again = Rewrapper(ring).record_secret(box.name, box.box)
-    ring.adopt(ring.retired())
+    ring.replace_keys(ring.with_new_key())
+    again = Rewrapper(ring).rewrap_record_secret(box.name, box.box)
+    ring.replace_keys(ring.without_old_keys())
     assert notes.secret(replace(kept, sealed=again)) == b"open sesame"
 
 

@@ -65,24 +65,26 @@ def lay(root: Path, files: dict[str, str]) -> Path:
     ids=["version 2", "version 1"],
 )
 def test_lowest_limit_counts_when_control_groups_set_some(tmp_path: Path, files: dict[str, str]) -> None:
-    found = system.process(lay(tmp_path, files | {"proc/self/status": "VmRSS:\t  2048 kB\nVmSwap:\t 1024 kB\n"}))
+    found = system.describe_process(
+        lay(tmp_path, files | {"proc/self/status": "VmRSS:\t  2048 kB\nVmSwap:\t 1024 kB\n"})
+    )
     assert (found.memory_limit, found.cores, found.resident, found.swapped) == (64 * MIB, 0.5, 2 * MIB, MIB)
 
 
 def test_memory_of_child_processes_counts_as_the_daemons(tmp_path: Path) -> None:
     files = {f"proc/{name}/status": f"VmRSS:\t {size} kB\n" for name, size in (("self", 1024), (7, 2048), (8, 4096))}
     files[f"proc/self/task/{os.getpid()}/children"] = "7 8 9 "  # the last one has just exited
-    assert system.process(lay(tmp_path, files)).resident == 7 * MIB
+    assert system.describe_process(lay(tmp_path, files)).resident == 7 * MIB
 
 
 def test_child_with_the_most_descriptors_counts(tmp_path: Path) -> None:
-    count = system.process(tmp_path).descriptors_open + 100
+    count = system.describe_process(tmp_path).descriptors_open + 100
     files = {f"proc/7/fd/{number}": "" for number in range(count)} | {f"proc/self/task/{os.getpid()}/children": "7 9 "}
-    assert system.process(lay(tmp_path, files)).descriptors_open == count
+    assert system.describe_process(lay(tmp_path, files)).descriptors_open == count
 
 
 def test_machine_counts_when_a_sandbox_hides_everything(tmp_path: Path) -> None:
-    found = system.process(tmp_path)
+    found = system.describe_process(tmp_path)
     assert (found.memory_limit > 64 * MIB, found.cores >= 1, found.boot) == (True, True, "")
 
 
@@ -96,7 +98,7 @@ def test_whole_disk_and_innermost_mount_are_found_when_a_partition_holds_the_dir
     (root / "sys/dev/block").mkdir(parents=True)
     number = data.stat().st_dev
     (root / f"sys/dev/block/{os.major(number)}:{os.minor(number)}").symlink_to(root / "sys/sda/sda1")
-    found = system.disk(data, root)
+    found = system.describe_disk(data, root)
     assert (found.name, found.scheduler, found.rotational, found.file_system) == ("sda", "bfq", False, "xfs")
 
 
@@ -148,7 +150,7 @@ def test_measuring_stops_early_and_leaves_nothing_when_the_disk_is_slow(
 ) -> None:
     monkeypatch.setattr(benchmarks, "ROOM_FACTOR", 1)
     clock = SlowClock()
-    synced, written, _ = benchmarks.disk(tmp_path, clock)
+    synced, written, _ = benchmarks.measure_disk(tmp_path, clock)
     assert clock.looks == 3 * 2 * 2
     assert written.value == pytest.approx(benchmarks.PIECE_BYTES / 0.3)
     assert [one.measure.is_normal(one.value) for one in (synced, written)] == [False, False]
@@ -159,7 +161,7 @@ def test_measuring_stops_early_and_leaves_nothing_when_the_disk_is_slow(
 def test_measuring_is_refused_when_the_disk_is_nearly_full(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(benchmarks, "ROOM_FACTOR", 1 << 40)
     with pytest.raises(NoSpace):
-        benchmarks.disk(tmp_path, SlowClock())
+        benchmarks.measure_disk(tmp_path, SlowClock())
 
 
 async def test_stacks_reach_the_innermost_await_and_show_no_value() -> None:

@@ -14,7 +14,7 @@ from dwd.features.drills.scenarios.region_failover import (
     PROBES,
     Balancer,
     Client,
-    meanwhile,
+    run_in_background,
 )
 from tests.support.fakes.virtual_time import VirtualClock, run_virtually
 
@@ -48,7 +48,7 @@ def test_client_follows_the_probes_and_keeps_its_longest_gap(east: str, west: st
 
     async def play() -> None:
         client = Client(VirtualClock(), write)
-        async with meanwhile(balancer.run(), client.run()):
+        async with run_in_background(balancer.run(), client.run()):
             await asyncio.sleep(1.05)
             states.update(east=east, west=west)
             await asyncio.sleep(20)

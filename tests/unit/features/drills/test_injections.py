@@ -42,4 +42,4 @@ async def test_clients_are_moved_back_only_when_the_drill_moved_them(
                 )
                 assert (await node.ended(job)).state is JobState.DONE
                 await world.eventually(undone)
-                assert bool((await us.parts.failover.charter()).named("eu").successor) == stays
+                assert bool((await us.parts.failover.read_config()).region_by_name("eu").successor) == stays

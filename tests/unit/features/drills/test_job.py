@@ -18,7 +18,7 @@ from dwd.features.drills import job as frame
 from dwd.features.drills.archive import Archive
 from dwd.features.drills.core.report import Result
 from dwd.features.drills.core.spec import KIND
-from dwd.features.drills.escrow import lend
+from dwd.features.drills.escrow import send_identity
 from dwd.features.slo.drills import LatencyCheck
 from dwd.features.slo.reader import SloReader
 from dwd.meta.core.control.commands import CreateJob
@@ -51,7 +51,7 @@ async def test_report_and_verdict_follow_from_proof_and_objectives(stage: Stage)
     assert await run() == (Result.FAILED, Outcome.FAILED)
     stage.hangs = True
     assert await run(timeout="1s") == (Result.TIMED_OUT, Outcome.TIMED_OUT)
-    trend = (await Archive(stage.node.parts).named("full-restore")).trend
+    trend = (await Archive(stage.node.parts).get_report("full-restore")).trend
     assert [one.rto_seconds is None for one in trend] == [False, False, True, True]
 
 
@@ -124,7 +124,7 @@ async def test_drill_ends_clean_when_its_runner_dies_after_any_write(
 
 async def test_escrow_identity_reaches_the_runner_and_is_not_kept(stage: Stage) -> None:
     secret, job = b"kept in a safe", await stage.node.start(KIND, scenario="key-loss")
-    await lend(stage.node.parts, job, secret, deadline=soon())
+    await send_identity(stage.node.parts, job, secret, deadline=soon())
     await stage.report(job)
     assert stage.secret == secret
     await until(lambda: not stage.node.parts.meta.view.has_records("drill.envelope"))
@@ -159,7 +159,7 @@ async def test_drill_counts_for_its_objectives_and_stops_when_an_slo_burns(
 async def test_drill_stops_after_one_slow_minute_in_a_good_hour(stage: Stage) -> None:
     job, parts = await stage.hanging(), stage.node.parts
     ledger = SloReader(parts.meta, parts.clock)
-    latency = next(one for one in ledger.catalogue.known() if one.indicator is Indicator.LATENCY)
+    latency = next(one for one in ledger.catalogue.read_local() if one.indicator is Indicator.LATENCY)
     minute = ledger.now // MINUTE * MINUTE
     cells = [
         TallyCell(series=latency.series, start=minute - ago * MINUTE, total=1_000, bad=0) for ago in range(59, 1, -1)
@@ -174,12 +174,14 @@ async def test_drill_stops_after_one_slow_minute_in_a_good_hour(stage: Stage) ->
 async def test_earlier_requests_of_its_first_minute_count_neither_against_a_drill_nor_for_it(stage: Stage) -> None:
     parts = stage.node.parts
     ledger = SloReader(parts.meta, parts.clock)
-    latency = next(one for one in ledger.catalogue.known() if one.indicator is Indicator.LATENCY)
+    latency = next(one for one in ledger.catalogue.read_local() if one.indicator is Indicator.LATENCY)
     first, stopped = (ledger.now // MINUTE - 2) * MINUTE, []
     for number, bad in enumerate((0, 100, 100)):
         cell = TallyCell(series=latency.series, start=first + number * MINUTE, total=100, bad=bad)
         await parts.meta.control(AddTallies(stream="test", sequence=number + 1, cells=(cell,)), deadline=soon())
-        stopped.append(bool(await LatencyCheck(parts.meta, parts.clock, (first + MINUTE + 30) * 1000).slowed()))
+        stopped.append(
+            bool(await LatencyCheck(parts.meta, parts.clock, (first + MINUTE + 30) * 1000).describe_slowdown())
+        )
     assert stopped == [False, False, True]
 
 
@@ -187,12 +189,12 @@ async def test_earlier_requests_of_its_first_minute_count_neither_against_a_dril
 async def test_drill_stops_when_its_first_minute_turns_slow(stage: Stage, second: int) -> None:
     meta, clock = stage.node.parts.meta, Mock(wraps=stage.node.parts.clock)
     ledger = SloReader(meta, clock)
-    latency = next(one for one in ledger.catalogue.known() if one.indicator is Indicator.LATENCY)
+    latency = next(one for one in ledger.catalogue.read_local() if one.indicator is Indicator.LATENCY)
     began, stopped = (ledger.now // MINUTE - 2) * MINUTE + second, []
     check = LatencyCheck(meta, clock, began * 1000)
     for number, (after, bad) in enumerate(((-MINUTE, 0), (1, 900), (10, 0), (20, 0), (30, 900))):
         clock.unix_ms.return_value = (began + after) * 1000
         cell = TallyCell(series=latency.series, start=(began + after) // MINUTE * MINUTE, total=bad or 100, bad=bad)
         await meta.control(AddTallies(stream="test", sequence=number + 1, cells=(cell,)), deadline=soon())
-        stopped.append(bool(await check.slowed()))
+        stopped.append(bool(await check.describe_slowdown()))
     assert stopped == [False, False, False, False, True]

@@ -8,7 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from dwd.features.drills.scratch.directory import left_over
+from dwd.features.drills.scratch.directory import find_abandoned_directories
 from dwd.features.drills.scratch.reaper import MARK
 from tests.support.fakes.waiting import PATIENCE_SECONDS, until
 
@@ -31,7 +31,7 @@ async def test_only_its_own_processes_die_when_its_owner_is_killed(tmp_path: Pat
     (tmp_path / "drill-old").mkdir()
     with start(sys.executable, "-c", OWNER, str(tmp_path)) as owner:
         root = Path(owner.stdout.readline().strip())
-        assert [one.name for one in left_over(tmp_path)] == ["drill-old"]
+        assert [one.name for one in find_abandoned_directories(tmp_path)] == ["drill-old"]
         marked = {**os.environ, MARK: str(root)}
         with start("cat", cwd=root, env=marked, start_new_session=True) as daemon, start("cat", cwd=root) as visitor:
             print("awake", file=daemon.stdin, flush=True)
@@ -44,4 +44,4 @@ async def test_only_its_own_processes_die_when_its_owner_is_killed(tmp_path: Pat
 def test_link_is_no_left_over_directory(tmp_path: Path) -> None:
     (tmp_path / "reports").mkdir()
     (tmp_path / "drill-reports").symlink_to(tmp_path / "reports")
-    assert not left_over(tmp_path)
+    assert not find_abandoned_directories(tmp_path)

@@ -144,7 +144,7 @@ def test_flood_from_many_addresses_is_bounded_in_lockouts_and_findings() -> None
             watched.send(key, f"11.{second}.{number // 2}.1", wrong=True)
         watched.passes(1)
     assert watched.intrusion.activity.missed == 12 * 10
-    assert len(watched.lockouts.in_force(watched.clock.unix_ms())) == watched.writes == GUESSERS_MAX
+    assert len(watched.lockouts.list_active(watched.clock.unix_ms())) == watched.writes == GUESSERS_MAX
     assert len(watched.findings) < GUESSERS_MAX + 40
     watched.passes(30 * 60)
     watched.guess(key, AWAY, 2)

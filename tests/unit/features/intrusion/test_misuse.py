@@ -196,7 +196,7 @@ def test_names_that_one_node_does_not_follow_are_followed_by_another() -> None:
         overwrites = Overwrites(secret)
         for name in names:
             overwrites.read("user/ann", "ann-1", name)
-        return [name for name in names if not overwrites.written("user/ann", "ann-1", name, NOISE)]
+        return [name for name in names if not overwrites.record_write("user/ann", "ann-1", name, NOISE)]
 
     chosen = unseen(b"the attacker's own", [f"{number}.txt" for number in range(1_000)])
     assert 0.15 < 1 - len(unseen(b"ours", chosen)) / len(chosen) < 0.25

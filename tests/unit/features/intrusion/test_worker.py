@@ -50,7 +50,7 @@ class Nodes:
         )  # type: ignore[arg-type]
         self.monitors.append(monitor)
         self.seams.append(Middleware())
-        monitor.intrusion.plug(self.seams[-1])
+        monitor.intrusion.install(self.seams[-1])
         monitor.follow()
         return monitor
 
@@ -117,9 +117,9 @@ async def test_failures_at_all_nodes_add_up_to_a_lockout_that_outlasts_a_restart
     assert await nodes.monitors[2].failing(ask=True) == [(AWAY, 6)]
     nodes.start(leading=False)
     assert [nodes.send(at) for at in range(4)] == [LOCKED_OUT] * 4
-    (record,), more = await nodes.findings.recorded(since_ms=0, detector=Detector.BRUTE_FORCE, limit=1)
+    (record,), more = await nodes.findings.list_recent(since_ms=0, detector=Detector.BRUTE_FORCE, limit=1)
     assert (record.act.user, record.act.address, record.act.after[:10], more) == ("user/u", AWAY, "lock until", False)
-    assert await nodes.findings.recorded(since_ms=0, detector=Detector.RATE, limit=1) == ([], False)
+    assert await nodes.findings.list_recent(since_ms=0, detector=Detector.RATE, limit=1) == ([], False)
 
 
 async def test_idle_nodes_send_nothing_and_steady_traffic_writes_nothing(nodes: Nodes) -> None:

@@ -127,7 +127,7 @@ async def test_queries_of_one_call_share_one_bound_on_memory(node: HistoryNode, 
     await node.tick()
     asked, span = [Query(metric="level")] * queries, Span(seconds=19_990, step_seconds=10)
     with pytest.raises(InvalidArgument, match="too large"):
-        await node.local.tell("n1", asked, span, node.clock.unix_ms(), node.clock.monotonic() + 5)
+        await node.local.evaluate_partials("n1", asked, span, node.clock.unix_ms(), node.clock.monotonic() + 5)
 
 
 @pytest.mark.parametrize(

@@ -44,7 +44,7 @@ class Three:
         self.calls.append((name, seconds))
         if name in self.dead:
             raise DeadlineExceeded("rpc.deadline", "no answer")
-        return await self.histories[name].tell(request, self.nodes[name].clock.monotonic() + seconds)
+        return await self.histories[name].answer_peer(request, self.nodes[name].clock.monotonic() + seconds)
 
 
 @pytest.fixture
@@ -115,7 +115,7 @@ async def test_few_ranges_are_evaluated_at_once_and_alerts_wait_for_none(three: 
         return [] if span is NOW or await go_on.wait() else None
 
     def tell(span, seconds):
-        return node.local.tell("n1", (), span, 0, node.clock.monotonic() + seconds)
+        return node.local.evaluate_partials("n1", (), span, 0, node.clock.monotonic() + seconds)
 
     monkeypatch.setattr(node.local, "_evaluate", evaluate)
     hour = Span(seconds=3_600)

@@ -68,7 +68,7 @@ async def test_askers_time_is_meant_when_this_nodes_clock_is_wrong(node: History
         await node.serve(1, requests)
     asker_ms = node.clock.unix_ms() + 3_600_000
     span = Span(step_seconds=10, end_unix_ms=asker_ms - 10_000)
-    (told,) = await node.local.tell("n1", [EACH_SLOT], span, asker_ms, node.clock.monotonic() + 1)
+    (told,) = await node.local.evaluate_partials("n1", [EACH_SLOT], span, asker_ms, node.clock.monotonic() + 1)
     assert [list(column) for column in told[()].values()] == [[2]]
 
 
@@ -76,11 +76,11 @@ async def test_memory_answers_while_the_disk_is_full_and_is_saved_afterwards(nod
     node.full = True
     await node.restart(gently=False)
     await node.serve(70)
-    assert "cannot use the metrics history" in node.local.trouble
+    assert "cannot use the metrics history" in node.local.disk_error
     assert await total(node) == [70]
     node.full = False
     await node.serve(1)
-    assert not node.local.trouble
+    assert not node.local.disk_error
     await node.restart(gently=True)
     assert await total(node) == [71]
 
@@ -90,7 +90,7 @@ async def test_past_stays_and_can_be_read_when_the_disk_fills_up(node: HistoryNo
     await node.restart(gently=True, down_seconds=DAY)
     node.full = True
     await node.serve(70)
-    assert (bool(node.local.trouble), await total(node, 2 * DAY)) == (True, [73])
+    assert (bool(node.local.disk_error), await total(node, 2 * DAY)) == (True, [73])
 
 
 async def test_samples_and_answers_go_on_when_the_disk_hangs(
@@ -99,7 +99,7 @@ async def test_samples_and_answers_go_on_when_the_disk_hangs(
     monkeypatch.setattr(local, "DISK_SECONDS", 0)
     node.hung = True
     await node.serve(10)
-    assert (await total(node), node.local.trouble, len(node.held)) == ([10], "the disk is not responding", 1)
+    assert (await total(node), node.local.disk_error, len(node.held)) == ([10], "the disk is not responding", 1)
 
 
 async def test_file_is_begun_anew_when_it_is_damaged(node: HistoryNode) -> None:
@@ -109,7 +109,7 @@ async def test_file_is_begun_anew_when_it_is_damaged(node: HistoryNode) -> None:
     await node.restart(gently=False)
     await node.serve(2)
     await node.restart(gently=False)
-    assert (await total(node), node.local.trouble) == ([2], "")
+    assert (await total(node), node.local.disk_error) == ([2], "")
 
 
 async def test_damaged_chunk_is_a_gap_and_the_others_stay(node: HistoryNode) -> None:
@@ -132,4 +132,4 @@ async def test_file_is_left_alone_when_a_later_release_wrote_it(node: HistoryNod
     before = node.path.read_bytes()
     await node.restart(gently=False)
     await node.serve(2)
-    assert ("format 2" in node.local.trouble, await total(node), node.path.read_bytes()) == (True, [2], before)
+    assert ("format 2" in node.local.disk_error, await total(node), node.path.read_bytes()) == (True, [2], before)

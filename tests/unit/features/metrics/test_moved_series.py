@@ -22,6 +22,6 @@ def test_sum_counts_once_what_moved_between_nodes(coarser: int, moved_at: int) -
         for resolution in RESOLUTIONS[1 : 1 + coarser]:
             chunk = downsample([chunk], resolution, 0)
         evaluation = Evaluation(query=query, node=node, windows=[(0, 3_600)])
-        finish(evaluation.take(chunk))
-        partials.append(finish(evaluation.partial()))
+        finish(evaluation.add_chunk(chunk))
+        partials.append(finish(evaluation.build_partial()))
     assert [one.values for one in finish(merge(query, partials))] == [(5,)]

@@ -74,7 +74,7 @@ async def test_noisy_metric_pays_with_its_own_past_when_room_is_short(tmp_path: 
     for round_ in range(50):
         node.levels = {hashlib.sha256(f"{round_} {tank}".encode()).hexdigest(): 1 for tank in range(80)}
         await skip(node, 1, 2 * HOUR)
-        assert not node.local.trouble
+        assert not node.local.disk_error
         assert on_disk(tmp_path) <= bytes_max
     span = Span(seconds=5 * DAY, step_seconds=2 * HOUR)
     assert sum(filter(None, await node.values(Query(metric="requests", read=Read.INCREASE), span))) == 50

@@ -27,7 +27,7 @@ from dwd.meta.jobs.runner import JobRunner
 from dwd.meta.jobs.store import JobStore
 from dwd.net.middleware.chain import Middleware
 from dwd.net.pki.peers import Peer, PeerKind
-from dwd.net.rpc.guard import calling
+from dwd.net.rpc.guard import bind_caller
 from dwd.node.object_workers import webhooks
 from dwd.pb.admin.v1 import runbooks_pb2 as pb
 from dwd.runtime.clock import SystemRng
@@ -104,7 +104,7 @@ class Harness:
         )
         require_method(self._role_of(peer), PREFIX + method)
         service, name = method.split("/")
-        with calling(peer):
+        with bind_caller(peer):
             return await getattr(await self.context.servicer(service), name)(request, None)
 
     async def start(self, steps: str, by: str = "ann", **more: Any) -> str:
@@ -121,7 +121,7 @@ class Harness:
         async with asyncio.timeout(120):
             while True:
                 await self.runner.work()
-                over = (await self.jobs.get(parse_job_name(job), deadline=soon())).over
+                over = (await self.jobs.get(parse_job_name(job), deadline=soon())).is_finished
                 run = await self.call(by, "Runbooks/GetRunbookRun", pb.GetRunbookRunRequest(job=job))
                 if over or holds(run):
                     return run

@@ -15,7 +15,7 @@ from dwd.api.admin.rpc.servicer import AdminServicer
 from dwd.base.errors import Conflict, InvalidArgument, OutcomeUnknown, PermissionDenied
 from dwd.base.ids import parse_job_name
 from dwd.features.runbooks.core import cel
-from dwd.features.runbooks.core.secrecy import concealed, handle, revealed
+from dwd.features.runbooks.core.secrecy import conceal_secrets, reveal_secrets, secret_handle
 from dwd.features.runbooks.executor import StepExecutor
 from dwd.meta.core.control.job_rows import JobWish
 from dwd.net.middleware.request import Audit, Request
@@ -204,8 +204,8 @@ def test_script_cannot_hide_a_line_from_its_reader(capsys: Any, monkeypatch: Any
 
 
 async def test_data_cannot_pose_as_a_secret(harness: Harness) -> None:
-    forged = handle("params.key")
-    assert revealed(concealed({"key": forged}, "list", {}), {forged: "hunter2"}) != {"key": "hunter2"}
+    forged = secret_handle("params.key")
+    assert reveal_secrets(conceal_secrets({"key": forged}, "list", {}), {forged: "hunter2"}) != {"key": "hunter2"}
     await harness.halted(job := await harness.start("[ask: where]"))
     with pytest.raises(InvalidArgument):
         await harness.say("bob", "AnswerRunbookStep", job, text=forged)

@@ -15,8 +15,8 @@ from dwd.features.runbooks.api.lint import known_verbs
 from dwd.features.runbooks.core.language import lint, parse
 from dwd.features.runbooks.core.parameters import bind
 from dwd.features.runbooks.core.secrecy import SECRET_FIELDS
-from dwd.features.runbooks.core.templates import filled, value_of
-from dwd.features.runbooks.library import require_known_spellings, shipped
+from dwd.features.runbooks.core.templates import render_value, value_of
+from dwd.features.runbooks.library import require_compatible_syntax, shipped
 from dwd.pb.admin.v1.admin_pb2 import ClusterStatusReply, Redundancy
 from tests.compat.programs import RUNBOOKS, read_kept
 
@@ -140,7 +140,7 @@ def test_values_keep_their_types() -> None:
     book = parse(HEAD + "- wait: 1s", VERBS)
     variables = {"params": bind(book, {"n": "2", "l": "a, b"}, {})[0], "steps": {"done": {"a": 1}}}
     texts = ["${{ params.n * 2 }}", "to ${{ params.l }}", "${{ !has(steps.done.b) }}", "${{ steps.skipped == null }}"]
-    assert filled([*texts, "${{ steps.done != null }}"], variables) == [4, "to a, b", True, True, True]
+    assert render_value([*texts, "${{ steps.done != null }}"], variables) == [4, "to a, b", True, True, True]
     assert value_of("['ab', 'ba'].map(x, x.matches('b$'))", {}) == [True, False]
     for given in ({}, {"n": "two"}, {"n": "1", "m": "1"}):
         with pytest.raises(InvalidArgument):
@@ -167,10 +167,10 @@ def test_new_spellings_are_read_and_wait_until_no_older_release_can_take_over() 
 
     old, new = (parse(HEAD + one, VERBS) for one in ("- {wait: 90m, optional: true}", "- {wait: 1h30m, optional: Yes}"))
     assert new.steps == old.steps
-    require_known_spellings(at(18), old, {})
-    require_known_spellings(at(19), new, {})
+    require_compatible_syntax(at(18), old, {})
+    require_compatible_syntax(at(19), new, {})
     with pytest.raises(Conflict, match="line 4"):
-        require_known_spellings(at(18), new, {})
+        require_compatible_syntax(at(18), new, {})
 
 
 def test_secret_is_refused_when_it_is_empty() -> None:

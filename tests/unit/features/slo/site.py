@@ -69,7 +69,7 @@ class Site:
 
     def requests(self, good: int, failed: int = 0, bucket: str = "photos") -> None:
         for _ in range(good):
-            self.collector.meter.served(bucket, "GetObject", RequestClass.SMALL, 10, 0.001)
+            self.collector.meter.record_success(bucket, "GetObject", RequestClass.SMALL, 10, 0.001)
         for _ in range(failed):
             self.collector.meter.failed(bucket, "meta.no_leader")
 

@@ -45,7 +45,7 @@ async def test_gauges_tell_only_of_objectives_that_have_data(site: Site) -> None
 
     watch = BudgetWatch(meta=site.meta, clock=site.clock, maintenance=dict, hold=lambda _: None)
     await spend(site, 54)
-    with watch.exported(site.spool):
+    with watch.export_gauges(site.spool):
         await watch.work()
         assert read("budget.left") == {"availability": 0.75, "exposure": 1}
         assert (read("burn")["availability 5m"], read("burn.sustained")["availability fast"]) == (200, 180)

@@ -8,10 +8,10 @@ import pytest
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.policy import TIERS
-from dwd.base.slo.objectives import Indicator, Objective, of_tier
-from dwd.features.slo.core.budgets import BudgetStatus, State, below_target, budget_status
-from dwd.features.slo.core.explanation import Episode, explained, with_event
-from dwd.features.slo.core.periods import calendar_month, month_named, rolling
+from dwd.base.slo.objectives import Indicator, Objective, default_objectives
+from dwd.features.slo.core.budgets import BudgetStatus, State, budget_status, describe_below_target
+from dwd.features.slo.core.explanation import Episode, explain_budget, with_event
+from dwd.features.slo.core.periods import calendar_month, parse_month, rolling_period
 from dwd.features.slo.core.slo_settings import TIME_ZONE
 from dwd.meta.core.control.events.commands import EventRow, Severity
 from dwd.meta.core.control.slo_counters.commands import QUARTER, SeriesSums, TallyRow, TallyRowsAnswer, TallySum
@@ -25,11 +25,14 @@ def stands(whole: tuple[int, int], *recent: tuple[int, int], since: int = 1, **c
     """Each pair is (total, bad); `recent` are the windows, shortest first."""
     pairs = (whole, *recent, *[(0, 0)] * (5 - len(recent)))
     found = SeriesSums(since=since, sums=tuple(TallySum(total=total, bad=bad) for total, bad in pairs))
-    return budget_status(changes.get("objective", AVAILABILITY), found, rolling(NOW, "UTC"), NOW)
+    return budget_status(changes.get("objective", AVAILABILITY), found, rolling_period(NOW, "UTC"), NOW)
 
 
 def test_tiers_promise_what_they_are_sold_with() -> None:
-    found = {name: (of_tier(tier)[0].target, of_tier(tier)[1].bound_seconds) for name, tier in TIERS.items()}
+    found = {
+        name: (default_objectives(tier)[0].target, default_objectives(tier)[1].bound_seconds)
+        for name, tier in TIERS.items()
+    }
     assert found == {
         "individual": (0.99, 0.5),
         "smb": (0.995, 0.2),
@@ -49,8 +52,8 @@ def test_budget_follows_the_share_of_failures_once_30_days_are_counted() -> None
 def test_young_cluster_spends_no_more_than_the_time_it_has_run() -> None:
     found = stands(*[(1, 1)] * 6, since=NOW - 30)
     assert (found.seconds_left, found.burning) == (pytest.approx(43.2 * 60 - 30), ())
-    assert "within budget: a." in below_target([found])
-    assert below_target([stands((0, 0)), stands((10**6, 500)), stands((10**6, 2_000))]) == ""
+    assert "within budget: a." in describe_below_target([found])
+    assert describe_below_target([stands((0, 0)), stands((10**6, 500)), stands((10**6, 2_000))]) == ""
 
 
 @pytest.mark.parametrize(
@@ -79,13 +82,13 @@ def test_days_and_months_follow_the_calendar_of_their_zone() -> None:
     assert (len(starts), starts[0], starts[29] - starts[28]) == (31, at("2023-09-30T22:00Z"), 25 * 3_600)
     assert len(calendar_month("2024-02", "UTC").day_starts()) == 29
     new_year = at("2023-12-31T23:30Z")
-    assert [month_named("last", new_year, zone) for zone in ("UTC", "Europe/Berlin")] == ["2023-11", "2023-12"]
+    assert [parse_month("last", new_year, zone) for zone in ("UTC", "Europe/Berlin")] == ["2023-11", "2023-12"]
 
 
 @pytest.mark.parametrize("text", ["", "2023-13", "2023-1", "0000-01", "../etc", "Europe", "Mars/Olympus"])
 def test_what_is_no_month_and_no_zone_is_refused(text: str) -> None:
     with pytest.raises(InvalidArgument):
-        month_named(text, NOW, "UTC")
+        parse_month(text, NOW, "UTC")
     with pytest.raises(InvalidArgument):
         TIME_ZONE.parse(text)
 
@@ -95,7 +98,7 @@ def test_episodes_join_bad_quarters_and_leave_out_the_trickle() -> None:
         TallyRow(start=(start := NOW - (9 - n) * QUARTER), total=10_000, bad=bad, first_bad=start, last_bad=start + 840)
         for n, bad in enumerate((1, 50, 70, 1, 1, 500))
     )
-    found = explained(stands((60_000, 623)), TallyRowsAnswer(rows=rows), rolling(NOW, "UTC"), NOW)
+    found = explain_budget(stands((60_000, 623)), TallyRowsAnswer(rows=rows), rolling_period(NOW, "UTC"), NOW)
     assert [(one.bad, one.end - one.start) for one in found.episodes] == [(500, QUARTER), (120, 2 * QUARTER)]
     assert [day.bad for day in found.days] == [0] * 30 + [623]
 

@@ -118,7 +118,7 @@ async def test_exposure_takes_minutes_off_the_budget_and_is_explained(site: Site
         await site.tick(6)
     found = await site.standing("exposure")
     assert (whole, found.seconds_left) == pytest.approx((864 * 60, 864 * 60 - 30))
-    told = await site.reader.explain(found, site.reader.rolling())
+    told = await site.reader.explain(found, site.reader.rolling_period())
     assert [(one.name, one.bad) for one in (*told.nodes, *told.codes)] == [("n3", 30), ("blocks.degraded", 30)]
 
 
@@ -127,7 +127,7 @@ async def test_no_bucket_is_blamed_for_seconds_that_concern_none(site: Site) -> 
     for sample in (Sample(codes=("meta.voter_down",)), Sample(codes=("blocks.degraded",), buckets=("photos",))):
         site.exposure = sample
         await site.tick(6)
-    told = await site.reader.explain(await site.standing("exposure"), site.reader.rolling())
+    told = await site.reader.explain(await site.standing("exposure"), site.reader.rolling_period())
     assert [(one.name, told.share(one.bad)) for one in told.buckets] == [("photos", 0.5)]
 
 
@@ -140,7 +140,7 @@ async def test_maintenance_consumes_no_budget_and_is_told(site: Site) -> None:
     await site.reader.log_maintenance({})
     counts = (await site.standing()).counts
     assert (counts.total, counts.bad, counts.excluded_total, counts.excluded_bad) == (20, 2, 10, 1)
-    assert site.reader.maintenance(site.reader.rolling()) == tuple(site.windows)
+    assert site.reader.maintenance(site.reader.rolling_period()) == tuple(site.windows)
 
 
 async def test_exposure_that_ends_a_sleep_is_not_charged_to_the_quiet_time(site: Site) -> None:

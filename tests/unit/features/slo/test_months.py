@@ -10,7 +10,7 @@ from dwd.base.errors import InvalidArgument, NotFound, Unavailable
 from dwd.features.slo.core.periods import Exclusion
 from dwd.features.slo.core.report import Report
 from dwd.features.slo.months import MonthlyReports, ReportWorker
-from dwd.features.slo.rendering import message_of, rendered
+from dwd.features.slo.rendering import message_of, render_report
 from tests.unit.features.slo.site import Site, at
 
 
@@ -100,11 +100,11 @@ async def test_markup_in_names_stays_text_in_every_form(site: Site) -> None:
     await site.count(10, failed=5, bucket=evil)
     window = Exclusion(start=at("2023-11-02T00:00Z"), end=at("2023-11-03T00:00Z"), why=f"{evil}\n# 東京 \x1b[2J")
     report = replace(await MonthlyReports(site.meta, site.clock).report("this"), cluster=evil, maintenance=(window,))
-    markdown, html = rendered(report, "markdown").decode(), rendered(report, "html").decode()
+    markdown, html = render_report(report, "markdown").decode(), render_report(report, "html").decode()
     assert markdown.count(r'\<img src="x"\>\|\[a\](b)') == html.count("&lt;img src=&quot;x&quot;&gt;") == 3
     assert not any(text in markdown for text in ("\x1b", "\n# 東"))
     assert "<img" not in html
     (attachment,) = (await message_of(report)).attachments  # reportlab would fail on an image that is not there
     assert attachment.content.startswith(b"%PDF")
     with pytest.raises(InvalidArgument, match="unknown format"):
-        rendered(report, "docx")
+        render_report(report, "docx")

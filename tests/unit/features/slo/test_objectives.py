@@ -9,7 +9,7 @@ import pytest
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.policy import Tier
 from dwd.base.slo.meter import NAMES_MAX, SloMeter
-from dwd.base.slo.objectives import APPLIED_MAX, Indicator, Objective, RequestClass, of_tier
+from dwd.base.slo.objectives import APPLIED_MAX, Indicator, Objective, RequestClass, default_objectives
 from dwd.base.units import MIB
 from dwd.features.slo.core.openslo import read_objectives
 from dwd.meta.core.control.commands import CreateBucket
@@ -33,7 +33,7 @@ BOMB = "a0: &a0 [x]\n" + "".join(f"a{n}: &a{n} [{f'*a{n - 1},' * 9}]\n" for n in
 
 
 def test_documents_become_objectives() -> None:
-    assert [one.promise for one in read_objectives(f"---\n{PHOTOS}---\n")] == [
+    assert [one.description for one in read_objectives(f"---\n{PHOTOS}---\n")] == [
         "99.9 % of small requests take at most 50 ms, in bucket photos."
     ]
     assert [one.target for one in read_objectives(SHIPPED.read_text())] == [0.999, 0.99, 0.99, 0.99]
@@ -75,7 +75,7 @@ def test_flawed_document_is_refused_with_its_line(old: str, new: str, says: str)
 
 
 async def test_applied_objectives_replace_those_before_and_override_the_tier(site: Site) -> None:
-    catalogue, tier = site.reader.catalogue, of_tier(Tier.SMB)
+    catalogue, tier = site.reader.catalogue, default_objectives(Tier.SMB)
     objectives = (
         *read_objectives(PHOTOS),
         Objective(name="availability", indicator=Indicator.AVAILABILITY, target=0.9),
@@ -85,7 +85,7 @@ async def test_applied_objectives_replace_those_before_and_override_the_tier(sit
     await site.meta.control(CreateBucket(name="photos", owner="u", profile="auto"), deadline=soon())
     await site.count(9, failed=1)
     planned = await catalogue.apply(objectives, by="ann", dry_run=True)
-    assert (planned.added, planned.changed, catalogue.known()) == (objectives[:1], objectives[1:], tier)
+    assert (planned.added, planned.changed, catalogue.read_local()) == (objectives[:1], objectives[1:], tier)
     assert await catalogue.apply(objectives, by="ann", dry_run=False) == planned
     await site.tick()
     await site.count(3)
@@ -97,27 +97,27 @@ async def test_applied_objectives_replace_those_before_and_override_the_tier(sit
 
 def test_large_request_has_its_bound_for_each_mib() -> None:
     meter = SloMeter()
-    meter.follow(of_tier(Tier.SMB))
+    meter.set_objectives(default_objectives(Tier.SMB))
     for size, seconds in ((MIB, 0.2), (MIB, 0.21), (10 * MIB, 1.9), (10 * MIB, 2.1), (10 * MIB, 0.1)):
-        meter.served("b", "GetObject", RequestClass.SMALL, size, seconds)
-    meter.served("b", "ListObjects", RequestClass.LIST, 2 * MIB, 0.9)
-    meter.served("b", "CopyObject", None, 0, 99)
+        meter.record_success("b", "GetObject", RequestClass.SMALL, size, seconds)
+    meter.record_success("b", "ListObjects", RequestClass.LIST, 2 * MIB, 0.9)
+    meter.record_success("b", "CopyObject", None, 0, 99)
     assert [(one.total, one.bad) for one in meter.take()] == [(7, 0), (2, 1), (3, 1), (1, 0)]
     assert meter.take() == []
 
 
 async def test_counts_stay_exact_and_small_when_100_000_buckets_fail(site: Site) -> None:
     worker = SloMeter()
-    worker.follow(site.collector.meter.objectives)
+    worker.set_objectives(site.collector.meter.objectives)
     for name in ("bad\nname", "\udcff", "x" * 300):
         worker.failed(name, "x.y")
     for number in range(100_000):
         worker.failed("photos" if number % 10 == 0 else f"b{number}", "x.y")
     (taken,) = worker.take()
     assert len(taken.buckets) == NAMES_MAX
-    site.collector.meter.absorb([taken])
+    site.collector.meter.merge_counts([taken])
     await site.tick()
-    found = await site.reader.explain(await site.standing(), site.reader.rolling())
+    found = await site.reader.explain(await site.standing(), site.reader.rolling_period())
     assert [(one.name, one.bad) for one in (found.buckets[0], found.buckets[-1])] == [
         ("photos", 10_000),
         ("other", 89_999),

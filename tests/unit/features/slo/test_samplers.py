@@ -10,9 +10,9 @@ import pytest
 
 from dwd.base.ids import NodeId, RegionId, stamp_of
 from dwd.base.slo.objectives import Indicator, Objective
-from dwd.blocks.healing.counts import WalkCounts, summed
+from dwd.blocks.healing.counts import WalkCounts, sum_walk_counts
 from dwd.features.slo.core.batch import Sample
-from dwd.features.slo.core.budgets import unmeasured
+from dwd.features.slo.core.budgets import describe_unmeasured
 from dwd.features.slo.samplers import Samplers
 from dwd.meta.core.control.commands import SetNodeLiveness
 from dwd.meta.core.control.rows import Liveness
@@ -29,7 +29,7 @@ def samplers(site: Site, shards: list[WalkCounts], lag: Any = None, uncounted: A
         meta=site.meta,
         host=site.node.groups.host,
         clock=site.clock,
-        blocks=lambda: summed(shards),
+        blocks=lambda: sum_walk_counts(shards),
         lag=lag,
         uncounted=lambda: uncounted,
     )
@@ -99,9 +99,9 @@ async def test_first_count_charges_nothing_for_the_blocks_of_another_shard(site:
 async def test_time_in_which_no_node_counted_is_named(site: Site) -> None:
     await site.tick()
     site.clock.advance(3_600)
-    assert unmeasured(await site.reader.current()) == "", "good time may wait for an hour"
+    assert describe_unmeasured(await site.reader.current()) == "", "good time may wait for an hour"
     site.clock.advance(7_200)
     await site.boot()
     await site.tick()
     assert (await site.standing("exposure")).unmeasured_seconds == 7_198
-    assert "No data for" in unmeasured(await site.reader.current())
+    assert "No data for" in describe_unmeasured(await site.reader.current())

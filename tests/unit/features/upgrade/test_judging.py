@@ -12,13 +12,21 @@ from dwd.base.ids import GroupId, NodeId, Stamp
 from dwd.base.json_form import to_json
 from dwd.base.policy import Goal
 from dwd.base.slo.objectives import Indicator, Objective
-from dwd.base.units import MIB, natural
-from dwd.features.slo.core.burns import Burn, breach, spans_of
+from dwd.base.units import MIB, natural_sort_key
+from dwd.features.slo.core.burns import Burn, describe_breach, spans_of
 from dwd.features.upgrade.core.arguments import parse_spec
-from dwd.features.upgrade.core.canary import Served, SoakCursor, child_fault, evidence, leak, regression, restarted
+from dwd.features.upgrade.core.canary import (
+    Served,
+    SoakCursor,
+    child_fault,
+    describe_memory_leak,
+    describe_regression,
+    has_restarted,
+    summarize_soak,
+)
 from dwd.features.upgrade.core.snapshot import ClusterSnapshot, NodeSnapshot
 from dwd.features.upgrade.core.values import Method, OnFailure, UpgradeSpec
-from dwd.features.upgrade.core.waves import choose_canary, forecast
+from dwd.features.upgrade.core.waves import choose_canary, forecast_waves
 from dwd.meta.core.control.jobs import CURSOR_BYTES_MAX
 from dwd.meta.core.control.rows import Domain, Liveness, NodeAddresses, NodeRow
 from dwd.meta.core.control.slo_counters.commands import TallySum
@@ -53,7 +61,7 @@ def waves(
     at_once: int | None = None,
     sequence: Sequence[str] | None = None,
 ) -> str:
-    found = forecast(seen, seen.nodes.keys() - {done}, goal=goal, at_once=at_once, sequence=sequence)
+    found = forecast_waves(seen, seen.nodes.keys() - {done}, goal=goal, at_once=at_once, sequence=sequence)
     return " ".join("+".join(one.name for one in wave) for wave in found)
 
 
@@ -95,7 +103,7 @@ def test_waves_are_as_wide_as_the_weakest_goal_allows_and_hold_a_third_at_most()
 
 def test_a_platform_decides_the_order_and_the_canary() -> None:
     seen = snapshot("a", "a", "a", "b", "b", "b 0")
-    sequence = sorted(seen.nodes, key=natural, reverse=True)
+    sequence = sorted(seen.nodes, key=natural_sort_key, reverse=True)
     assert waves(seen, Goal.ZONE, sequence=sequence) == "n6 n5 n4 n3 n2 n1"
     assert choose_canary(seen, "1.1.0", wanted="", sequence=sequence) == "n6"
     with pytest.raises(InvalidArgument, match="the platform upgrades n6 first"):
@@ -126,14 +134,14 @@ def served(node: str, *, requests: int = 1_000, errors: int = 0, ms: float = 10,
     ],
 )
 def test_canary_is_judged_against_its_peers(own: Served, peer: Served, fault: str) -> None:
-    found = regression([own, peer], "n1")
+    found = describe_regression([own, peer], "n1")
     assert found.startswith(fault)
     assert bool(found) == bool(fault)
 
 
 def test_evidence_says_what_could_not_be_judged() -> None:
-    assert "too few requests" in evidence([served("n2")], "n1", SoakCursor(seconds=600))
-    assert evidence([served("n1"), served("n2")], "n1", SoakCursor(seconds=600)).endswith(
+    assert "too few requests" in summarize_soak([served("n2")], "n1", SoakCursor(seconds=600))
+    assert summarize_soak([served("n1"), served("n2")], "n1", SoakCursor(seconds=600)).endswith(
         "10 min, based on 1000 requests"
     )
 
@@ -145,17 +153,17 @@ def watched(own_mib: Sequence[int], peer_mib: Sequence[int]) -> SoakCursor:
             "n1": replace(seen.nodes["n1"], release="1.1.0", memory_bytes=own * MIB),
             "n2": replace(seen.nodes["n2"], memory_bytes=peer * MIB),
         }
-        watch = watch.after(replace(seen, nodes=nodes), "n1", seconds=2, now_ms=0)
+        watch = watch.with_observation(replace(seen, nodes=nodes), "n1", seconds=2, now_ms=0)
     return watch
 
 
 def test_only_growth_that_goes_on_and_that_peers_lack_is_a_leak() -> None:
     flat, rising = [200] * 300, list(range(200, 500))
-    assert "keeps growing" in leak(watched(rising, flat))
+    assert "keeps growing" in describe_memory_leak(watched(rising, flat))
     assert len(to_json(watched(rising, flat))) < CURSOR_BYTES_MAX / 8
-    assert not leak(watched(rising, rising)), "the load grows"
-    assert not leak(watched([min(one, 380) for one in rising], flat)), "a cache has filled"
-    assert not leak(watched(rising, [500] * 300)), "it warms up to what its peers hold"
+    assert not describe_memory_leak(watched(rising, rising)), "the load grows"
+    assert not describe_memory_leak(watched([min(one, 380) for one in rising], flat)), "a cache has filled"
+    assert not describe_memory_leak(watched(rising, [500] * 300)), "it warms up to what its peers hold"
 
 
 @pytest.mark.parametrize(("age", "fault"), [(1, "its worker exited"), (150, "its worker exited"), (3600, "")])
@@ -166,10 +174,10 @@ def test_only_a_child_that_failed_during_the_soak_counts(age: float, fault: str)
 
 def test_restart_is_seen_however_long_nobody_looked() -> None:
     watch = SoakCursor(looks=1, uptime_seconds=30, seen_unix_ms=0)
-    assert restarted(watch, 2, 4_000)
-    assert restarted(watch, 100, 600_000)
-    assert not restarted(watch, 630, 600_000)
-    assert not restarted(SoakCursor(), 1, 600_000)
+    assert has_restarted(watch, 2, 4_000)
+    assert has_restarted(watch, 100, 600_000)
+    assert not has_restarted(watch, 630, 600_000)
+    assert not has_restarted(SoakCursor(), 1, 600_000)
 
 
 @pytest.mark.parametrize(
@@ -188,7 +196,7 @@ def test_objective_burns_only_when_it_does_far_worse_than_allowed_and_than_befor
 ) -> None:
     objective = Objective(name="x", indicator=indicator, target=0.999)
     sums = [TallySum(total=total, bad=bad) for total, bad in (before, since)]
-    assert bool(breach([Burn(objective=objective, before=sums[0], since=sums[1])])) is burns
+    assert bool(describe_breach([Burn(objective=objective, before=sums[0], since=sums[1])])) is burns
 
 
 def test_objectives_are_judged_over_the_last_minutes_and_never_before_the_upgrade() -> None:

@@ -16,7 +16,7 @@ from dwd.base.ids import NodeId
 from dwd.base.installation import Fitness, Installation
 from dwd.base.policy import Goal, Policy, Tier
 from dwd.base.releases import Release, Series
-from dwd.base.slo.objectives import Unit, of_tier
+from dwd.base.slo.objectives import Unit, default_objectives
 from dwd.base.units import DAY_SECONDS, GIB
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.survival.core.goals import BucketGoal, GoalState, GoalStatus
@@ -63,54 +63,61 @@ def test_rolling_upgrade_goes_only_to_the_next_release_or_a_patch(
     running: str, finalized: Series, target: str, wanted: str, says: str
 ) -> None:
     daemons = [Daemon(name="n", up=True, release=one) for one in running.split()]
-    found = preflight.versions(Release.parse(target), daemons, finalized, [])
+    found = preflight.check_versions(Release.parse(target), daemons, finalized, [])
     assert (outcome(found), says in found.text + found.hint) == (wanted, True), found
 
 
 def test_a_version_is_skipped_when_the_binary_says_so_whatever_its_number_suggests() -> None:
     told = NodeInspection(node="n1", fitness=Fitness(series=Series(name="2.0", follows="1.1", version=19)))
-    found = preflight.versions(Release.parse("2.0.0"), [Daemon(name="n1", up=True, release="1.0.0")], FIRST, [told])
+    found = preflight.check_versions(
+        Release.parse("2.0.0"), [Daemon(name="n1", up=True, release="1.0.0")], FIRST, [told]
+    )
     assert (outcome(found), found.text) == ("blocks", "1.0.0 to 2.0.0 skips a version")
     assert "upgrade to 1.1 and finalize first" in found.hint
 
 
 def test_a_node_that_was_switched_by_hand_must_have_its_way_back() -> None:
     lone = NodeInspection(node="n2", installation=Installation(active=NEW, installed=(NEW,), running=True))
-    assert preflight.installed(NEW, [NodeInspection(node="n1", installation=BOTH)]).passed
+    assert preflight.check_installed(NEW, [NodeInspection(node="n1", installation=BOTH)]).passed
     assert (
-        preflight.installed(NEW, [NodeInspection(node="n1", installation=BOTH), lone]).text
+        preflight.check_installed(NEW, [NodeInspection(node="n1", installation=BOTH), lone]).text
         == "1.0.0 is not installed on n2"
     )
 
 
 def test_nodes_block_when_one_is_down_or_failed_over() -> None:
     up = Daemon(name="n1", up=True)
-    assert preflight.nodes([up]).passed
-    assert preflight.nodes([up, Daemon(name="n2", up=False)]).text == "no response from n2"
-    assert outcome(preflight.nodes([replace(up, failed_over=True)])) == "blocks"
+    assert preflight.check_nodes([up]).passed
+    assert preflight.check_nodes([up, Daemon(name="n2", up=False)]).text == "no response from n2"
+    assert outcome(preflight.check_nodes([replace(up, failed_over=True)])) == "blocks"
 
 
 @virtual
 async def test_the_quorum_is_waivable_only_where_the_cluster_is_too_small_to_keep_it() -> None:
-    assert outcome(preflight.quorum(site(["z1"], stored="none").picture())) == "waivable"
+    assert outcome(preflight.check_quorum(site(["z1"], stored="none").picture())) == "waivable"
     three = site(["z1", "z2", "z3"], stored="replica-3")
     picture = three.picture()
-    assert preflight.quorum(picture).passed
+    assert preflight.check_quorum(picture).passed
     broken = replace(picture.groups[1], working=frozenset({NodeId(1), NodeId(2)}))
-    found = preflight.quorum(replace(picture, groups=(picture.groups[0], broken)))
+    found = preflight.check_quorum(replace(picture, groups=(picture.groups[0], broken)))
     assert (outcome(found), found.text[:-1]) == ("blocks", "group 1 loses quorum without node n")
     lost = replace(broken, working=frozenset({NodeId(1)}))
-    assert preflight.quorum(replace(picture, groups=(lost,))).text == "group 1 has no quorum"
+    assert preflight.check_quorum(replace(picture, groups=(lost,))).text == "group 1 has no quorum"
 
 
 @virtual
 async def test_survival_fails_for_single_copies_pending_repair_and_missed_goals() -> None:
-    assert "cannot be read without node" in preflight.survival(site(stored="none").picture(), []).text
+    assert "cannot be read without node" in preflight.check_survival(site(stored="none").picture(), []).text
     picture = site().picture()
-    assert preflight.survival(picture, []).passed
-    assert "repair is pending" in preflight.survival(replace(picture, stock=replace(picture.stock, astray=2)), []).text
+    assert preflight.check_survival(picture, []).passed
+    assert (
+        "repair is pending"
+        in preflight.check_survival(replace(picture, stock=replace(picture.stock, astray=2)), []).text
+    )
     aim = BucketGoal(bucket="photos", policy=Policy(goal=Goal.ZONE), shards=())
-    found = preflight.survival(picture, [(aim, GoalStatus(state=GoalState.AT_RISK, reason="why", remedy="do this"))])
+    found = preflight.check_survival(
+        picture, [(aim, GoalStatus(state=GoalState.AT_RISK, reason="why", remedy="do this"))]
+    )
     assert (found.text, found.hint) == ("the goal of photos is at risk: why", "do this")
 
 
@@ -118,8 +125,8 @@ async def test_survival_fails_for_single_copies_pending_repair_and_missed_goals(
 async def test_only_jobs_that_must_not_be_interrupted_block() -> None:
     cluster = site().cluster
     scrub, rotation = (cluster.job(cluster.create(k, {}, JobPlan(steps=("a",)))) for k in ("scrub", "keyring.rotate"))
-    assert preflight.jobs([scrub]).passed
-    found = preflight.jobs([scrub, rotation])
+    assert preflight.check_jobs([scrub]).passed
+    found = preflight.check_jobs([scrub, rotation])
     assert (outcome(found), "(keyring.rotate) has not finished" in found.text) == ("blocks", True)
 
 
@@ -135,7 +142,7 @@ async def test_only_jobs_that_must_not_be_interrupted_block() -> None:
     ],
 )
 def test_a_disk_needs_room(disk: Disk, wanted: str) -> None:
-    assert outcome(preflight.disk({"n1": [ROOMY], "n2": [disk]})) == wanted
+    assert outcome(preflight.check_disk_space({"n1": [ROOMY], "n2": [disk]})) == wanted
 
 
 @pytest.mark.parametrize(
@@ -143,7 +150,7 @@ def test_a_disk_needs_room(disk: Disk, wanted: str) -> None:
 )
 def test_a_certificate_that_has_ended_has_no_waiver(days: int, alarmed: bool, wanted: str) -> None:
     held = Credential(holder="n1", seconds_left=days * DAY_SECONDS, alarmed=alarmed)
-    assert outcome(preflight.certificates([held])) == wanted
+    assert outcome(preflight.check_certificates([held])) == wanted
 
 
 @pytest.mark.parametrize(
@@ -151,32 +158,32 @@ def test_a_certificate_that_has_ended_has_no_waiver(days: int, alarmed: bool, wa
     [({"a": 0.0}, "passed"), ({}, "waivable"), ({"a": None}, "waivable"), ({"a": 5.0, "b": 90_000.0}, "waivable")],
 )
 def test_backups_must_be_fresh(unsaved: dict[str, float | None], wanted: str) -> None:
-    assert outcome(preflight.backups(unsaved)) == wanted
+    assert outcome(preflight.check_backups(unsaved)) == wanted
 
 
 def test_an_error_budget_that_is_spent_or_burns_blocks_unless_it_is_that_of_drills() -> None:
     def standing(unit: Unit, left: float | None, **burn: float) -> BudgetStatus:
-        objective = next(one for one in of_tier(Tier.ENTERPRISE) if one.unit is unit)
+        objective = next(one for one in default_objectives(Tier.ENTERPRISE) if one.unit is unit)
         rates = {name.removeprefix("over_"): rate for name, rate in burn.items()}
         return BudgetStatus(objective=objective, counts=TallySum(total=9, bad=1), budget_left=left, burn=rates)
 
     fine = [standing(Unit.REQUESTS, 0.5), standing(Unit.SECONDS, None), standing(Unit.DRILLS, -1.0)]
-    assert preflight.error_budget(fine).passed
-    assert "exhausted" in preflight.error_budget([standing(Unit.REQUESTS, -0.1)]).text
-    assert "burning" in preflight.error_budget([standing(Unit.REQUESTS, 0.5, over_1h=20, over_5m=20)]).text
+    assert preflight.check_error_budget(fine).passed
+    assert "exhausted" in preflight.check_error_budget([standing(Unit.REQUESTS, -0.1)]).text
+    assert "burning" in preflight.check_error_budget([standing(Unit.REQUESTS, 0.5, over_1h=20, over_5m=20)]).text
 
 
 def test_a_waiver_lifts_only_its_own_blocker_and_only_a_waivable_one() -> None:
-    found = [preflight.backups({}), preflight.disk({"n1": [replace(ROOMY, free=0)]})]
-    assert preflight.require_clear(found[:1], ["backups"]) == ("check backups is waived",)
+    found = [preflight.check_backups({}), preflight.check_disk_space({"n1": [replace(ROOMY, free=0)]})]
+    assert preflight.require_no_blockers(found[:1], ["backups"]) == ("check backups is waived",)
     with pytest.raises(SafetyRefused) as refused:
-        preflight.require_clear(found, ["disk"])
+        preflight.require_no_blockers(found, ["disk"])
     assert refused.value.fields["checks"] == "backups,disk"
     assert "--waive backups" in refused.value.hint
     assert "--waive disk" not in refused.value.hint
     for name, why in (("versions", "cannot be waived"), ("moon", "is not a known check")):
         with pytest.raises(InvalidArgument, match=why):
-            preflight.require_clear([], [name])
+            preflight.require_no_blockers([], [name])
 
 
 @dataclass
@@ -220,7 +227,7 @@ async def test_every_check_is_answered_whatever_source_fails(tmp_path: Path, mon
             survey = Survey(meta=node.parts.meta, topology=world, fleet=world, clock=node.parts.clock)
             checking = gathering.Preflight(survey=survey, dr=node.parts, vitals=world)
             return {
-                one.check: one for one in await checking.findings(UpgradeSpec(target="1.1.1", method=method), world)
+                one.check: one for one in await checking.run_checks(UpgradeSpec(target="1.1.1", method=method), world)
             }
 
         found = await findings(World(ready, [replace(fit, faults=("sql.port: it is not known any more",))]))

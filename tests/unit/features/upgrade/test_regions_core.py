@@ -11,7 +11,7 @@ from dwd.base.ids import RegionId
 from dwd.base.regions import Federation, FederationConfig, Region
 from dwd.features.upgrade.regions.core import claims
 from dwd.features.upgrade.regions.core.spec import parse_rollout_spec
-from dwd.features.upgrade.regions.core.traffic_ramp import advance_ramp, approved
+from dwd.features.upgrade.regions.core.traffic_ramp import advance_ramp, apply_approval
 from dwd.features.upgrade.regions.core.values import (
     Approval,
     Consent,
@@ -29,7 +29,7 @@ BOTTOM = RegionStep(region="us", stage=RegionStage.RETURNING, percent=0)
 
 
 def claim(consent: Consent, warrant: Warrant = WARRANT, asker: Region = EU) -> Consent:
-    return replace(consent, claim=claims.claimed(consent, warrant, asker=asker, own=US, after_upgrade=0))
+    return replace(consent, claim=claims.acquire_claim(consent, warrant, asker=asker, own=US, after_upgrade=0))
 
 
 def look(
@@ -41,7 +41,7 @@ def look(
 
 def approve(leg: RegionStep, percent: int, region: str = "us") -> RegionStep:
     rollout = RegionalRollout(job=1, target="1.2.0", legs=(leg,))
-    return approved(rollout, region, Approval(percent=percent, by="ann", unix_ms=1)).leg("us")
+    return apply_approval(rollout, region, Approval(percent=percent, by="ann", unix_ms=1)).get_step("us")
 
 
 def test_weights_rise_rung_by_rung_when_nothing_holds_them() -> None:
@@ -91,12 +91,12 @@ def test_clients_leave_until_an_operator_approves_when_an_slo_is_missed(percent:
 def test_minute_of_a_miss_is_not_judged_again_when_the_weight_rises_in_it() -> None:
     first = claim(ALLOWED).claim
     assert first is not None
-    fallen = claims.shifted(first, 0, 610_000)
-    assert claims.shifted(fallen, 5, 620_000).judged_since == 660
-    assert claims.shifted(fallen, 5, 790_000).judged_since == 780
-    assert claims.shifted(fallen, 0, 790_000) == fallen
+    fallen = claims.with_traffic_weight(first, 0, 610_000)
+    assert claims.with_traffic_weight(fallen, 5, 620_000).judged_since == 660
+    assert claims.with_traffic_weight(fallen, 5, 790_000).judged_since == 780
+    assert claims.with_traffic_weight(fallen, 0, 790_000) == fallen
     with pytest.raises(InvalidArgument):
-        claims.shifted(fallen, 101, 0)
+        claims.with_traffic_weight(fallen, 101, 0)
 
 
 @pytest.mark.parametrize("consent", [Consent(), Consent(target="1.3.0")])
@@ -110,31 +110,31 @@ def test_runner_changes_nothing_when_its_heir_was_heard() -> None:
     held, stale = claim(ALLOWED), replace(WARRANT, epoch=1)
     with pytest.raises(Conflict, match="newer job runner"):
         claim(held, stale)
-    assert claims.dismissed(held, stale, asker=EU, upgraded=False) == held
+    assert claims.release_claim(held, stale, asker=EU, upgraded=False) == held
 
 
 def test_second_region_is_refused_until_the_first_has_ended() -> None:
     held = claim(ALLOWED)
     with pytest.raises(Conflict, match="of region eu"):
         claim(held, asker=AP)
-    assert claims.dismissed(held, WARRANT, asker=AP, upgraded=False) == held
-    assert claim(claims.dismissed(held, WARRANT, asker=EU, upgraded=False), asker=AP).live_claim
+    assert claims.release_claim(held, WARRANT, asker=AP, upgraded=False) == held
+    assert claim(claims.release_claim(held, WARRANT, asker=EU, upgraded=False), asker=AP).live_claim
 
 
 def test_late_request_is_refused_when_its_job_has_ended() -> None:
-    ended = claims.dismissed(claim(ALLOWED), WARRANT, asker=EU, upgraded=False)
+    ended = claims.release_claim(claim(ALLOWED), WARRANT, asker=EU, upgraded=False)
     with pytest.raises(Conflict, match="withdrawn from"):
         claim(ended)
     assert claim(ended, replace(WARRANT, job=8, epoch=1)).live_claim
 
 
 def test_consent_ends_when_the_region_was_upgraded() -> None:
-    assert claims.dismissed(claim(ALLOWED), WARRANT, asker=EU, upgraded=True).target == ""
+    assert claims.release_claim(claim(ALLOWED), WARRANT, asker=EU, upgraded=True).target == ""
 
 
 def test_witnesses_go_first_and_the_own_region_last_when_none_is_named() -> None:
     charter = FederationConfig(identity="x", revision=1, regions=(EU, replace(US, witness=True), AP))
-    turns = parse_rollout_spec({"target": "1.2.0"}).turns(Federation(own=AP, charter=charter))
+    turns = parse_rollout_spec({"target": "1.2.0"}).order_regions(Federation(own=AP, charter=charter))
     assert [one.name for one in turns] == ["us", "eu", "ap"]
 
 

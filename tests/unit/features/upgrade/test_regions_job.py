@@ -16,7 +16,7 @@ from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, SafetyR
 from dwd.base.failovers import Partition
 from dwd.base.ids import JobId
 from dwd.base.releases import SERIES, Release
-from dwd.features.upgrade.core.preflight import Check, passed, require_clear
+from dwd.features.upgrade.core.preflight import Check, build_passed_result, require_no_blockers
 from dwd.features.upgrade.core.values import ROLL, UPGRADES, Phase, Upgrade, UpgradeSpec
 from dwd.features.upgrade.regions import job as regions_job
 from dwd.features.upgrade.regions.agent import RegionAgent
@@ -32,7 +32,7 @@ from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.jobs.leased import JobOptions
 from dwd.meta.jobs.runner import JobRunner
 from dwd.meta.jobs.store import JobStore
-from dwd.meta.records import Records, numbered
+from dwd.meta.records import Records, zero_padded_name
 from dwd.regions.failover import region_prober
 from dwd.regions.replication import lag_watch, sender
 from dwd.regions.replication.messages import Offer
@@ -127,7 +127,7 @@ class Place:
 
     async def ended(self) -> JobRow:
         async def over() -> bool:
-            return (await self.row()).over
+            return (await self.row()).is_finished
 
         await self.world.eventually(over, "the job to end")
         return await self.row()
@@ -135,7 +135,7 @@ class Place:
     async def waits_for(self, text: str) -> None:
         async def blocked() -> bool:
             row = await self.row()
-            assert not row.over, row
+            assert not row.is_finished, row
             return text in row.blocker
 
         await self.world.eventually(blocked, text)
@@ -148,14 +148,14 @@ class Place:
 
     async def sees(self, kind: Partition) -> None:
         async def seen() -> bool:
-            return (await self.site.parts.failover.matrix()).partition() is kind
+            return (await self.site.parts.failover.read_health_matrix()).classify_partition() is kind
 
         await self.world.eventually(seen, kind)
 
     async def leg(self, region: str) -> RegionStep:
         rollout = await self.rollouts.newest()
         assert rollout is not None
-        return rollout.leg(region)
+        return rollout.get_step(region)
 
 
 @pytest.fixture(autouse=True)
@@ -274,7 +274,7 @@ async def test_region_is_upgraded_when_it_tried_a_patch_while_it_waited(two: lis
     await eu.start(approve="5")
     await eu.waits_for("approve us 5")
     patch = Upgrade(number=1, order=UpgradeSpec(target="1.1.1"), source="1.1.0", phase=phase)
-    await Records(UPGRADES, Upgrade, meta=eu.site.meta, clock=CLOCK).put(numbered(1), patch)
+    await Records(UPGRADES, Upgrade, meta=eu.site.meta, clock=CLOCK).put(zero_padded_name(1), patch)
     await eu.rollouts.approve("us", 5, by="bob")
     await eu.waits_for("approve eu 5")
     assert eu.roll.weights == [0]
@@ -324,7 +324,7 @@ async def test_second_upgrade_fails_when_another_region_runs_one(two: list[Place
     await eu.waits_for("approve us 5")
     await us.start()
     assert (await us.ended()).error_code == "upgrade.region_claimed"
-    assert (await us.weight.percent(), await eu.weight.percent(), (await eu.row()).over) == (0, 100, False)
+    assert (await us.weight.percent(), await eu.weight.percent(), (await eu.row()).is_finished) == (0, 100, False)
 
 
 @campaign
@@ -416,8 +416,8 @@ async def test_preflight_refuses_to_leave_a_region_two_series_behind(
     two: list[Place], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def warnings(target: str) -> tuple[str, ...]:
-        found = await two[0].agent.with_other_regions(passed(Check.VERSIONS, ""), Release.parse(target))
-        return require_clear([found], ())
+        found = await two[0].agent.check_region_versions(build_passed_result(Check.VERSIONS, ""), Release.parse(target))
+        return require_no_blockers([found], ())
 
     assert await warnings("1.3.0") == ()
     two[1].series = SERIES[1]

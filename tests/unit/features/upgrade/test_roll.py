@@ -14,7 +14,7 @@ from dwd.base.slo.objectives import Indicator, Objective
 from dwd.base.units import MIB
 from dwd.features.slo.core.burns import Burn
 from dwd.features.upgrade.core.values import FINALIZE, ROLLBACK, Phase, Stage
-from dwd.meta.core.absences import AbsenceKind, Notice, absences, announcement
+from dwd.meta.core.absences import AbsenceKind, Notice, absence_command, absences
 from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.slo_counters.commands import TallySum
 from tests.support.fakes.upgrade_site import FIRST, NEW, OLD, Flaws, Site
@@ -261,7 +261,7 @@ async def test_two_operators_who_start_at_once_get_one_upgrade() -> None:
 @virtually
 async def test_cancelling_stops_the_upgrade_and_keeps_an_operators_own_maintenance() -> None:
     site = Site()
-    own = announcement(AbsenceKind.MAINTENANCE, NodeId(3), Notice(seconds=9_000, by="eve"))
+    own = absence_command(AbsenceKind.MAINTENANCE, NodeId(3), Notice(seconds=9_000, by="eve"))
     site.cluster.apply(NodeId(0), CONTROL_GROUP, own, None)
     job = await site.start()
     await site.until(lambda: site.noticed(AbsenceKind.FAILOVER) == {"n3"})

@@ -198,7 +198,7 @@ async def test_canary_fails_when_its_hook_stops_runner_after_runner(monkeypatch:
     site = Site(zones="a")
     calls = hook_that_stops_its_caller(site, monkeypatch)
     job = await site.start(waive="quorum", method="hook")
-    await site.until(lambda: len(calls) > 2 or site.cluster.job(job).over)
+    await site.until(lambda: len(calls) > 2 or site.cluster.job(job).is_finished)
     failed(site.cluster.job(job), "upgrade.rolled_back", "check whether the hook stops its caller")
 
 
@@ -227,7 +227,7 @@ async def test_nothing_is_to_do_when_the_cluster_is_at_the_target_although_the_p
     """An upgrade of regions passes over a region only for this answer."""
     site = Site(target=OLD)
     site.findings = (
-        preflight.versions(Release.parse(OLD), [Daemon(name="n1", up=True, release=OLD)], site.series, ()),
+        preflight.check_versions(Release.parse(OLD), [Daemon(name="n1", up=True, release=OLD)], site.series, ()),
     )
     assert not site.findings[0].passed
     await refused("upgrade.nothing", site.start())
@@ -237,5 +237,7 @@ async def test_nothing_is_to_do_when_the_cluster_is_at_the_target_although_the_p
 async def test_node_gets_its_clients_back_soon_when_it_took_long_to_leave() -> None:
     site = Site()
     await site.run(soak="0", leave="60")
-    away_ms = [one.took_ms[Stage.SWITCHING] + one.took_ms[Stage.CATCHING_UP] for one in await site.store.passages(1)]
+    away_ms = [
+        one.took_ms[Stage.SWITCHING] + one.took_ms[Stage.CATCHING_UP] for one in await site.store.list_node_upgrades(1)
+    ]
     assert 0 < max(away_ms) <= 1000 * (START_SECONDS + CATCH_UP_SECONDS + 2 * node_upgrader.POLL_SECONDS)

@@ -9,7 +9,13 @@ import pytest
 
 from dwd.api.admin.rpc.status import group_info
 from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, NodeId, ReplicaId, Stamp, hex_id
-from dwd.features.upgrade.core.snapshot import ClusterSnapshot, no_quorum, not_caught_up, not_healthy, not_redundant
+from dwd.features.upgrade.core.snapshot import (
+    ClusterSnapshot,
+    explain_not_caught_up,
+    explain_pending_repair,
+    explain_quorum_loss,
+    explain_unhealthy,
+)
 from dwd.features.upgrade.rpc.snapshot import build_snapshot
 from dwd.meta.core.control.rows import DeviceRow, DeviceState
 from dwd.pb.admin.v1 import admin_pb2 as pb
@@ -56,18 +62,20 @@ def seen(first: pb.NodeStatusReply | None, second: pb.NodeStatusReply) -> Cluste
 
 def test_node_is_caught_up_once_it_has_applied_what_was_committed_when_it_returned() -> None:
     early = seen(told(N1, leads=True), told(N2, leads=False, applied=5))
-    assert not_caught_up(early, early.nodes["n2"], early.commits()) == "n2 is behind in the control group, group 1"
+    assert (
+        explain_not_caught_up(early, early.nodes["n2"], early.commits()) == "n2 is behind in the control group, group 1"
+    )
     later = seen(told(N1, leads=True, applied=20, short=3), told(N2, leads=False))
-    assert not not_caught_up(later, later.nodes["n2"], early.commits())
-    assert (not_healthy(later), not_redundant(later, 3)) == ("", "")
-    assert not_redundant(later) == "repair is pending for 3 blocks"
+    assert not explain_not_caught_up(later, later.nodes["n2"], early.commits())
+    assert (explain_unhealthy(later), explain_pending_repair(later, 3)) == ("", "")
+    assert explain_pending_repair(later) == "repair is pending for 3 blocks"
 
 
 def test_nothing_counts_as_well_that_nobody_has_told() -> None:
     snapshot = seen(None, told(N2, leads=False))
-    assert not_healthy(snapshot) == "no response from n1"
-    assert not_healthy(snapshot, apart={"n1"}) == "no leader for the control group, group 1"
-    assert "some shards have not reported" in not_redundant(snapshot)
+    assert explain_unhealthy(snapshot) == "no response from n1"
+    assert explain_unhealthy(snapshot, apart={"n1"}) == "no leader for the control group, group 1"
+    assert "some shards have not reported" in explain_pending_repair(snapshot)
 
 
 def test_a_deposed_leader_is_not_believed() -> None:
@@ -78,9 +86,9 @@ def test_a_deposed_leader_is_not_believed() -> None:
 def test_a_missing_device_and_a_quarantined_replica_keep_a_node_from_arriving() -> None:
     reply = told(N2, leads=False)
     reply.groups[1].quarantined = "its digest differs"
-    assert not_healthy(seen(told(N1, leads=True), reply)) == "n2 is behind in group 1"
+    assert explain_unhealthy(seen(told(N1, leads=True), reply)) == "n2 is behind in group 1"
     del reply.devices[:]
-    assert not_healthy(seen(told(N1, leads=True), reply)) == f"device {hex_id(2)} of n2 is missing"
+    assert explain_unhealthy(seen(told(N1, leads=True), reply)) == f"device {hex_id(2)} of n2 is missing"
 
 
 @pytest.mark.parametrize(
@@ -103,4 +111,4 @@ def test_witnesses_count_toward_a_quorum_that_includes_a_data_voter(roles: str, 
     info = group_info(Mock(group=SHARD, role=Role.LEADER, members=members, **ones, **absent))
     assert [member.role for member in info.members] == roles.split()
     replies = {row.node: pb.NodeStatusReply(groups=[info]) for row in control.topology().nodes}
-    assert bool(no_quorum(build_snapshot(control.topology(), [SHARD], replies), going.split())) == stops
+    assert bool(explain_quorum_loss(build_snapshot(control.topology(), [SHARD], replies), going.split())) == stops

@@ -26,7 +26,7 @@ KIT = Component(name="kit", version="1")
 
 def consulted(content: bytes, *components: Component, days: float = 0) -> AdvisorySet:
     now = EPOCH_MS + int(days * database.DAY_MS)
-    return database.consult(io.BytesIO(content), KEY.public_key(), components, now_unix_ms=now, days_max=14)
+    return database.look_up_advisories(io.BytesIO(content), KEY.public_key(), components, now_unix_ms=now, days_max=14)
 
 
 def test_first_format_is_still_read() -> None:

@@ -11,7 +11,7 @@ from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.formats.advisories import Severity
 from dwd.features.vulnerabilities.core.external import read
 from dwd.features.vulnerabilities.core.ignores import read_ignores
-from dwd.features.vulnerabilities.core.locks import pins
+from dwd.features.vulnerabilities.core.locks import parse_pins
 from dwd.features.vulnerabilities.core.matcher import day_of, evaluate
 from dwd.features.vulnerabilities.core.nvd import Cve
 from dwd.features.vulnerabilities.core.ratings import rating_of
@@ -187,10 +187,10 @@ def test_strangers_text_cannot_steer_a_terminal() -> None:
 
 def test_lock_gives_each_pin_with_its_line() -> None:
     text = "# note\nWeb_Kit[tls]==v1.0 \\\n    --hash=sha256:00\nold==2 ; python_version < '3'  # via x\n"
-    assert [(str(one), one.places) for one in pins(text, "l")] == [("web-kit 1.0", ("l:2",)), ("old 2", ("l:4",))]
+    assert [(str(one), one.places) for one in parse_pins(text, "l")] == [("web-kit 1.0", ("l:2",)), ("old 2", ("l:4",))]
 
 
 @pytest.mark.parametrize("line", ["b>=1", "b==1.*", "-r more.txt", "-e .", "b @ file:///b", "[project]"])
 def test_lock_is_refused_when_a_line_pins_nothing(line: str) -> None:
     with pytest.raises(InvalidArgument, match="line 2"):
-        pins(f"a==1\n{line}\n", "l")
+        parse_pins(f"a==1\n{line}\n", "l")

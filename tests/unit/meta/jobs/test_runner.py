@@ -362,7 +362,7 @@ def test_gauges_tell_how_far_a_job_has_come_while_it_runs() -> None:
 
     async def story(cluster: JobCluster, job: JobId) -> None:
         row = await until(cluster, job, lambda row: row.done == 2)
-        with runner_of(cluster, row).runner.watched():
+        with runner_of(cluster, row).runner.register_gauges():
             assert readings()["dwd.jobs.running"] == [(1, ())]
             assert readings()["dwd.jobs.progress"] == [(2 / 9, (("job_id", job_name(job)), ("kind", "test.count")))]
             await cluster.over(job, seconds=600)

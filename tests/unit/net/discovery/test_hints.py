@@ -13,11 +13,11 @@ from dwd.net.discovery.core.hints import (
     Candidate,
     Hint,
     Hints,
+    build_own_hint,
     is_address,
-    next_own,
-    outbid,
-    places,
-    turn,
+    list_address_candidates,
+    select_round_candidates,
+    supersede_hint,
 )
 
 OWN, OTHER, THIRD = NodeId(1), NodeId(2), NodeId(3)
@@ -31,7 +31,7 @@ def hint(address: str, incarnation: int, node: NodeId = OTHER) -> Hint:
 @pytest.fixture
 def hints() -> Hints:
     made = Hints(OWN)
-    made.follow(COMMITTED)
+    made.set_committed(COMMITTED)
     return made
 
 
@@ -51,72 +51,72 @@ def test_the_higher_incarnation_wins_whatever_came_last(hints: Hints) -> None:
 def test_unknown_nodes_and_the_node_itself_have_no_hints(hints: Hints) -> None:
     assert not hints.learn(hint("x:1", 5, NodeId(9)))
     assert not hints.learn(hint("x:1", 5, OWN))
-    hints.suspect(NodeId(9), "x:1")
-    hints.suspect(OWN, "x:1")
-    assert hints.heard() == ()
+    hints.add_reported_address(NodeId(9), "x:1")
+    hints.add_reported_address(OWN, "x:1")
+    assert hints.list_hints() == ()
     assert hints.address(NodeId(9)) is None
-    assert hints.places(OWN) == ("a:1",)
+    assert hints.list_addresses(OWN) == ("a:1",)
     assert hints.nodes() == (OTHER, THIRD)
 
 
 def test_a_removed_node_is_forgotten(hints: Hints) -> None:
     hints.learn(hint("b:2", 5))
-    hints.suspect(OTHER, "b:9")
-    hints.follow({OWN: "a:1", THIRD: "c:1"})
-    assert hints.heard() == ()
+    hints.add_reported_address(OTHER, "b:9")
+    hints.set_committed({OWN: "a:1", THIRD: "c:1"})
+    assert hints.list_hints() == ()
     assert hints.address(OTHER) is None
-    hints.follow(COMMITTED)
-    assert hints.places(OTHER) == ("b:1",)
+    hints.set_committed(COMMITTED)
+    assert hints.list_addresses(OTHER) == ("b:1",)
 
 
 def test_control_wins_again_once_it_has_caught_up_and_goes_on(hints: Hints) -> None:
     hints.learn(hint("b:2", 5))
-    hints.follow({**COMMITTED, THIRD: "c:2"})
+    hints.set_committed({**COMMITTED, THIRD: "c:2"})
     assert hints.address(OTHER) == "b:2", "control still says what it said before the word"
-    hints.follow({**COMMITTED, OTHER: "b:2"})
+    hints.set_committed({**COMMITTED, OTHER: "b:2"})
     assert hints.uncommitted() == ()
-    hints.follow({**COMMITTED, OTHER: "b:3"})
+    hints.set_committed({**COMMITTED, OTHER: "b:3"})
     assert hints.address(OTHER) == "b:3"
 
 
 def test_a_word_that_differs_from_a_newer_commit_is_asked_about(hints: Hints) -> None:
     """Control went from one address past the hint to another: nobody here knows which of the two is newer."""
     hints.learn(hint("b:2", 5))
-    hints.follow({**COMMITTED, OTHER: "b:3"})
-    assert hints.disputed() == (OTHER,)
-    assert hints.places(OTHER) == ("b:2", "b:3")
+    hints.set_committed({**COMMITTED, OTHER: "b:3"})
+    assert hints.list_ambiguous_nodes() == (OTHER,)
+    assert hints.list_addresses(OTHER) == ("b:2", "b:3")
     hints.learn(hint("b:3", 6))
-    assert hints.disputed() == ()
+    assert hints.list_ambiguous_nodes() == ()
 
 
 def test_what_others_say_is_asked_about_and_never_used(hints: Hints) -> None:
     for number in range(2 * LEADS_MAX):
-        hints.suspect(OTHER, f"lie:{number + 1}")
+        hints.add_reported_address(OTHER, f"lie:{number + 1}")
     assert hints.address(OTHER) == "b:1"
-    assert len(hints.places(OTHER)) == 1 + LEADS_MAX
+    assert len(hints.list_addresses(OTHER)) == 1 + LEADS_MAX
     hints.drop_leads()
-    assert hints.places(OTHER) == ("b:1",)
+    assert hints.list_addresses(OTHER) == ("b:1",)
 
 
 def test_own_incarnation_rises_with_each_address_though_clock_or_file_went_back() -> None:
-    first = next_own(None, OWN, "a:1", 1_000)
+    first = build_own_hint(None, OWN, "a:1", 1_000)
     assert first == Hint(node=OWN, address="a:1", incarnation=1_000)
-    assert next_own(first, OWN, "a:1", 9_000) == first
-    assert next_own(first, OWN, "a:2", 9_000).incarnation == 9_000
-    assert next_own(first, OWN, "a:2", 5).incarnation == 1_001
-    forgotten = next_own(None, OWN, "a:2", 5)
-    assert outbid(forgotten, first).incarnation == 1_001
-    assert outbid(forgotten, first).address == "a:2"
+    assert build_own_hint(first, OWN, "a:1", 9_000) == first
+    assert build_own_hint(first, OWN, "a:2", 9_000).incarnation == 9_000
+    assert build_own_hint(first, OWN, "a:2", 5).incarnation == 1_001
+    forgotten = build_own_hint(None, OWN, "a:2", 5)
+    assert supersede_hint(forgotten, first).incarnation == 1_001
+    assert supersede_hint(forgotten, first).address == "a:2"
 
 
 def test_own_incarnation_is_not_raised_for_nothing_nor_used_up_by_a_liar() -> None:
     own = Hint(node=OWN, address="a:1", incarnation=1_000)
-    assert outbid(own, Hint(node=OWN, address="a:0", incarnation=999)) == own
-    assert outbid(own, Hint(node=OWN, address="a:1", incarnation=2_000)) == own
-    assert outbid(own, Hint(node=OTHER, address="x:1", incarnation=2_000)) == own
-    assert outbid(own, Hint(node=OWN, address="x:1", incarnation=1_001 + OUTBID_MAX)) == own
+    assert supersede_hint(own, Hint(node=OWN, address="a:0", incarnation=999)) == own
+    assert supersede_hint(own, Hint(node=OWN, address="a:1", incarnation=2_000)) == own
+    assert supersede_hint(own, Hint(node=OTHER, address="x:1", incarnation=2_000)) == own
+    assert supersede_hint(own, Hint(node=OWN, address="x:1", incarnation=1_001 + OUTBID_MAX)) == own
     last = Hint(node=OWN, address="a:0", incarnation=INCARNATION_MAX)
-    assert next_own(last, OWN, "a:1", 0).incarnation == INCARNATION_MAX
+    assert build_own_hint(last, OWN, "a:1", 0).incarnation == INCARNATION_MAX
 
 
 @pytest.mark.parametrize("good", ["10.0.0.1:7400", "[::1]:7400", "storage-2.example:1"])
@@ -147,13 +147,13 @@ def test_what_is_no_address_is_none(bad: str) -> None:
 
 def test_a_round_asks_every_place_once_and_in_the_end_all(hints: Hints) -> None:
     hints.learn(hint("b:2", 5))
-    assert places(hints, hints.nodes(), ("seed:1", "c:1", "seed:1")) == (
+    assert list_address_candidates(hints, hints.nodes(), ("seed:1", "c:1", "seed:1")) == (
         Candidate(address="b:2", node=OTHER),
         Candidate(address="b:1", node=OTHER),
         Candidate(address="c:1", node=THIRD),
         Candidate(address="seed:1", node=None),
     )
     many = [Candidate(address=f"h:{n}", node=None) for n in range(1, 3 * ASKED_MAX)]
-    rounds = [turn(many, number) for number in range(3)]
+    rounds = [select_round_candidates(many, number) for number in range(3)]
     assert all(len(one) == ASKED_MAX for one in rounds)
     assert {place for one in rounds for place in one} == set(many)

@@ -29,7 +29,7 @@ class Host:
     def __init__(self, world: World, number: int, root: Path) -> None:
         self.clock = ManualClock()
         self.whereabouts = AddressTable(NodeId(number), OsFiles(), root / f"{number}.json", self.clock)
-        self.whereabouts.hints.follow(COMMITTED)
+        self.whereabouts.hints.set_committed(COMMITTED)
         credential = world.node(number)
         self.server = RpcServer("127.0.0.1:0", credential, world.members, clock=world.clock)
         self.telling = GrpcGossip(world.channels(credential), self.whereabouts, self.clock)
@@ -38,7 +38,7 @@ class Host:
 
     async def start(self) -> str:
         self.address = f"127.0.0.1:{await self.server.start()}"
-        self.whereabouts.listen_at(self.address)
+        self.whereabouts.set_own_address(self.address)
         return self.address
 
     @property
@@ -127,6 +127,6 @@ async def test_a_copy_of_a_node_that_runs_is_not_started(hosts: list[Host]) -> N
 
 async def test_where_a_node_was_is_remembered(hosts: list[Host], tmp_path: Path) -> None:
     one, _ = hosts
-    assert one.whereabouts.before == ""
-    await one.whereabouts.keep()
-    assert AddressTable(ONE, OsFiles(), tmp_path / "1.json", one.clock).before == one.address
+    assert one.whereabouts.previous_address == ""
+    await one.whereabouts.save_changes()
+    assert AddressTable(ONE, OsFiles(), tmp_path / "1.json", one.clock).previous_address == one.address

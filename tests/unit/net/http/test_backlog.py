@@ -42,7 +42,7 @@ async def test_excess_is_refused_when_the_backlog_is_nearly_full(
 async def test_one_turn_accepts_only_part_of_a_burst(arrivals: int, batch: int) -> None:
     clock = ManualClock()
     limiter = ConnectionLimiter("test", ConnectionLimits(), clock)
-    permits = [limiter.enter("127.0.0.2", Mock()) for _ in range(500)]
+    permits = [limiter.admit("127.0.0.2", Mock()) for _ in range(500)]
     listener = Listener(limiter, lambda _: Greeter(), host="127.0.0.1", port=0, clock=clock)
     with socket.create_server(("127.0.0.1", 0)) as listening, ExitStack() as closing:
         listener.start_on([listening])

@@ -26,7 +26,7 @@ async def name_sender(request: web.BaseRequest) -> web.StreamResponse:
 async def test_header_is_skipped_only_for_a_trusted_address(source: str, header: bytes) -> None:
     clock, http = SystemClock(), HttpServer(name_sender, lambda: web.Response(status=400), HttpLimits())
     limiter, trusted = ConnectionLimiter("test", ConnectionLimits(), clock), TrustedProxies([ip_network(BALANCER)])
-    listener = Listener(limiter, http.protocol, host=NODE, port=0, clock=clock, health_checkers=trusted)
+    listener = Listener(limiter, http.create_protocol, host=NODE, port=0, clock=clock, health_checkers=trusted)
     reader, writer = await asyncio.open_connection(NODE, await listener.start(), local_addr=(source, 0))
     try:
         writer.write(header + b"POST / HTTP/1.1\r\nHost: x\r\n\r\n")

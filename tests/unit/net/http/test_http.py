@@ -39,7 +39,11 @@ async def port() -> AsyncIterator[int]:
     clock = SystemClock()
     http = HttpServer(answer, web.Response, HttpLimits())
     listener = Listener(
-        ConnectionLimiter("test", ConnectionLimits(), clock), http.protocol, host="127.0.0.1", port=0, clock=clock
+        ConnectionLimiter("test", ConnectionLimits(), clock),
+        http.create_protocol,
+        host="127.0.0.1",
+        port=0,
+        clock=clock,
     )
     gc.collect()
     gc.disable()

@@ -27,7 +27,7 @@ class Door:
         self.cut: list[tuple[str, str]] = []
 
     def enter(self, name: str, address: str = "10.0.0.1") -> Permit | None:
-        return self.gate.enter(address, lambda reason: self.cut.append((name, reason)))
+        return self.gate.admit(address, lambda reason: self.cut.append((name, reason)))
 
     def entered(self, name: str, address: str = "10.0.0.1") -> Permit:
         place = self.enter(name, address)
@@ -46,8 +46,8 @@ def test_the_oldest_unfinished_one_of_an_address_gives_way_when_the_address_is_a
 def test_one_that_rests_gives_way_after_those_that_never_finished_a_head() -> None:
     door = Door(per_address=2)
     used, half = door.entered("used"), door.entered("half")
-    used.began()
-    used.ended()
+    used.mark_busy()
+    used.mark_idle()
     door.entered("new")
     assert door.cut == [("half", CROWDED_OUT)]
     assert half.left
@@ -60,7 +60,7 @@ def test_one_that_rests_gives_way_after_those_that_never_finished_a_head() -> No
 def test_a_newcomer_is_turned_away_when_all_of_its_address_are_busy() -> None:
     door = Door(per_address=2)
     for name in ("a", "b"):
-        door.entered(name).began()
+        door.entered(name).mark_busy()
     assert door.enter("c") is None
     assert door.enter("elsewhere", "10.0.0.2") is not None
     assert not door.cut
@@ -79,17 +79,17 @@ def test_whoever_has_most_gives_way_when_all_places_are_taken() -> None:
 
 def test_nobody_is_let_in_when_all_places_are_busy() -> None:
     door = Door(connections=2, per_address=2)
-    door.entered("a").began()
-    door.entered("b", "10.0.0.2").began()
+    door.entered("a").mark_busy()
+    door.entered("b", "10.0.0.2").mark_busy()
     assert door.enter("c", "10.0.0.3") is None
 
 
 def test_a_head_has_its_time_from_the_beginning_and_again_on_a_connection_that_is_used_again() -> None:
     door = Door(head_seconds=10)
     silent, used = door.entered("silent"), door.entered("used")
-    used.began()
+    used.mark_busy()
     door.clock.advance(9)
-    used.ended()
+    used.mark_idle()
     door.gate.sweep()
     assert not door.cut
     door.clock.advance(5)
@@ -120,7 +120,7 @@ def test_one_head_and_all_together_are_bounded_in_bytes() -> None:
     assert door.cut[1:] == [("head-0", TOO_MANY_BYTES)]
     assert door.gate.head_bytes == 180
     rest[0].taken()
-    rest[1].leave()
+    rest[1].release()
     assert door.gate.head_bytes == 0
 
 
@@ -130,11 +130,11 @@ def test_all_sums_are_zero_when_all_have_left_in_whatever_order_things_came() ->
     for number, place in enumerate(places):
         if number % 2:
             place.received(10)
-            place.began()
+            place.mark_busy()
             place.received(5)
-        place.leave()
-        place.leave()
-        place.ended()
+        place.release()
+        place.release()
+        place.mark_idle()
         place.received(7)
         place.taken()
     assert (door.gate.count, door.gate.head_bytes) == (0, 0)

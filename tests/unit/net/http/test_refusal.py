@@ -31,7 +31,7 @@ async def open_full_listener(
     (certificate, key), tls, clock = self_signed(directory), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), SystemClock()
     tls.load_cert_chain(certificate, key)
     limiter = ConnectionLimiter("test", ConnectionLimits(connections=connections, per_address=1), clock)
-    limiter.enter(HOST, Mock()).began()
+    limiter.admit(HOST, Mock()).mark_busy()
     listener = Listener(
         limiter, Mock(), host=HOST, port=0, clock=clock, tls=tls, plain_too=True, backlog=6, refusal=BUSY_RESPONSE
     )
@@ -93,6 +93,6 @@ async def test_handshakes_of_a_crowd_do_not_evict_each_other(addresses: int, sec
     limiter = ConnectionLimiter("test", ConnectionLimits(connections=8, per_address=7), clock)
     Listener(limiter, Mock(), clock=clock, tls=Mock(), refusal=BUSY_RESPONSE)
     for number in range(8):
-        limiter.enter(f"127.0.1.{number % addresses}", cut)
+        limiter.admit(f"127.0.1.{number % addresses}", cut)
     clock.advance(seconds)
-    assert (limiter.enter(HOST, Mock()) is not None) == cut.called == is_evicted
+    assert (limiter.admit(HOST, Mock()) is not None) == cut.called == is_evicted

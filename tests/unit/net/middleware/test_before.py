@@ -15,10 +15,10 @@ from dwd.base.versions import Lock, LockMode, Versioning
 from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota
 from dwd.meta.core.control.documents import OBJECT_LOCK
 from dwd.net.middleware.chain import Middleware
-from dwd.net.middleware.current import serving
+from dwd.net.middleware.current import bind_request
 from dwd.net.middleware.request import Interface, Request
 from dwd.objects.core.object_lock import LockRule, encode_rule
-from dwd.objects.documents import keep_document
+from dwd.objects.documents import store_document
 from dwd.objects.encryption import Encryption, EncryptionMode
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.object_node import ObjectNode, object_node
@@ -36,7 +36,7 @@ async def chain(*changes: Awaitable[object]) -> tuple[str, str]:
     """Makes the changes at once. Their records must form one chain, whose two ends it returns."""
 
     async def recorded(change: Awaitable[object]) -> tuple[str, str]:
-        with serving(Middleware(), request := Request(door=Interface.S3)):
+        with bind_request(Middleware(), request := Request(door=Interface.S3)):
             await change
         return request.before, request.after
 
@@ -48,7 +48,7 @@ async def chain(*changes: Awaitable[object]) -> tuple[str, str]:
 
 async def test_concurrent_changes_of_a_document_form_a_chain(node: ObjectNode) -> None:
     ends = await chain(
-        *(keep_document(node.context, "bkt", "cors", one, deadline=soon()) for one in (b"a", b"b", b"c"))
+        *(store_document(node.context, "bkt", "cors", one, deadline=soon()) for one in (b"a", b"b", b"c"))
     )
     assert ends == ("cors=", f"cors={node.meta.view.documents('bkt')['cors'].decode()}")
 
@@ -70,7 +70,7 @@ async def test_encryption_stays_on_when_compression_is_changed_at_the_same_time(
 
 async def test_concurrent_changes_of_a_lock_form_a_chain(node: ObjectNode) -> None:
     await node.service.set_versioning(OWNER, "bkt", Versioning.ENABLED, deadline=soon())
-    await keep_document(node.context, "bkt", OBJECT_LOCK, encode_rule(LockRule()), deadline=soon())
+    await store_document(node.context, "bkt", OBJECT_LOCK, encode_rule(LockRule()), deadline=soon())
     await put(node, "a")
     change, lock = node.service.lock_version, Lock(mode=LockMode.GOVERNANCE, until_unix_ms=CLOCK.unix_ms() + 10**6)
     ends = await chain(

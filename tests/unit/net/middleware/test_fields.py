@@ -9,13 +9,13 @@ from typing import Any
 import pytest
 from google.protobuf import message_factory
 
-from dwd.api.admin.rpc.middleware.calls import describe, effect_of
+from dwd.api.admin.rpc.middleware.calls import effect_of, populate_request
 from dwd.api.admin.rpc.middleware.fields import AUDITED, audited_fields
 from dwd.api.plugins.access import PREFIX
 from dwd.api.plugins.registry import AUDITED_FIELDS, METHODS, method_descriptor
 from dwd.base.formats.audit.events import Outcome, encode_event
 from dwd.base.redaction import SECRET_NAME
-from dwd.base.remarks import kept_remark
+from dwd.base.remarks import sanitize_remark
 from dwd.features.audit.recording.hook.request_auditor import event_of
 from dwd.net.middleware.request import Effect, Interface, Request
 from dwd.pb.admin.v1 import alert_channels_pb2, jobs_pb2
@@ -52,7 +52,7 @@ def test_no_record_of_any_method_holds_a_secret() -> None:
         message = message_factory.GetMessageClass(described.input_type)()
         fill(message)
         request = Request(door=Interface.GRPC, action=name, effect=Effect.ADMIN, headers={"authorization": "hush"})
-        describe(request, message)
+        populate_request(request, message)
         body = encode_event(event_of(request, Outcome.OK, 0))
         assert b"hush" not in body, name
         assert b"aHVzaA" not in body, name
@@ -99,7 +99,7 @@ def test_only_the_known_arguments_of_a_job_are_told() -> None:
 )
 def test_reason_loses_what_looks_like_a_secret(typed: str, kept: str) -> None:
     told = json.loads(audited_fields(StartJobRequest(arguments={"reason": typed})))
-    assert told["arguments"]["reason"] == kept_remark(typed, "test.reason") == (kept or typed)
+    assert told["arguments"]["reason"] == sanitize_remark(typed, "test.reason") == (kept or typed)
 
 
 def test_key_that_a_stranger_chose_is_cut() -> None:

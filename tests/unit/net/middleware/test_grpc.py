@@ -37,7 +37,7 @@ async def test_refusal_by_role_names_the_bucket(watched: Watched, late: bool) ->
     credential = World(authority=create_authority(CLUSTER, clock=clock), clock=clock).node(1)
     admission = Refusing(tokens, tokens, clock, Rate(per_second=1, burst=9))
     server = RpcServer("127.0.0.1:0", credential, admission, clock=clock, bearers=admission)
-    server.guard_with(GrpcInterceptor(watched.middleware, lambda _: Role.AUDITOR))
+    server.set_interceptor(GrpcInterceptor(watched.middleware, lambda _: Role.AUDITOR))
     server.add(lambda it: generated.add_AdminServicer_to_server(generated.AdminServicer(), it))
     address, trust = f"127.0.0.1:{await server.start()}", grpc.ssl_channel_credentials(credential.authority)
     metadata = [("authorization", f"Bearer {tokens.add(TokenRole.AUDITOR)}")]

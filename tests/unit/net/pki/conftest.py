@@ -8,7 +8,7 @@ import pytest
 from dwd.base.ids import ClusterId, NodeId
 from dwd.net.keys.node_encryption import new_key_pair
 from dwd.net.pki.authority import Authority, create_authority
-from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.pki.identity import Identity
 
 CLUSTER = ClusterId("c1" * 16)
@@ -40,7 +40,7 @@ def authority(clock: FakeClock) -> Authority:
 @pytest.fixture
 def new_identity(authority: Authority, clock: FakeClock) -> Callable[[int], Identity]:
     def make(node_id: int) -> Identity:
-        request = request_certificate()
+        request = generate_key_and_csr()
         credential = Credential(
             cluster_id=CLUSTER,
             authority=authority.certificate,

@@ -13,7 +13,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from dwd.base.errors import Corrupt, InvalidArgument, Unauthenticated
 from dwd.base.ids import NodeId
 from dwd.net.pki.authority import Authority, create_authority
-from dwd.net.pki.credentials import check_pair, request_certificate
+from dwd.net.pki.credentials import check_pair, generate_key_and_csr
 from dwd.net.pki.peers import load_certificate, parse_identity
 
 CLUSTER = "c1" * 16
@@ -26,7 +26,7 @@ def _usages(certificate: x509.Certificate) -> set[x509.ObjectIdentifier]:
 
 def test_node_certificate_carries_its_names_when_signed(authority, clock) -> None:
     signed = authority.sign_node(
-        request_certificate().request, NodeId(0xAB), clock=clock, names=("10.0.0.5", "storage-1.example")
+        generate_key_and_csr().request, NodeId(0xAB), clock=clock, names=("10.0.0.5", "storage-1.example")
     )
     names = load_certificate(signed).extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert names.get_values_for_type(x509.DNSName) == ["00000000000000ab.node.dwd", "node.dwd", "storage-1.example"]
@@ -40,11 +40,11 @@ def test_node_certificate_carries_its_names_when_signed(authority, clock) -> Non
 )
 def test_a_node_gets_no_name_that_belongs_to_another_when_signed(authority, clock, name) -> None:
     with pytest.raises(InvalidArgument, match="name"):
-        authority.sign_node(request_certificate().request, NodeId(0xAB), clock=clock, names=(name,))
+        authority.sign_node(generate_key_and_csr().request, NodeId(0xAB), clock=clock, names=(name,))
 
 
 def test_certificate_verifies_against_authority_when_signed(authority, clock) -> None:
-    signed = load_certificate(authority.sign_node(request_certificate().request, NodeId(1), clock=clock))
+    signed = load_certificate(authority.sign_node(generate_key_and_csr().request, NodeId(1), clock=clock))
     signed.verify_directly_issued_by(load_certificate(authority.certificate))
 
 
@@ -81,7 +81,7 @@ def test_requested_names_are_ignored_when_signing(authority, clock) -> None:
 
 
 def test_request_is_refused_when_its_signature_is_forged(authority, clock) -> None:
-    request = x509.load_pem_x509_csr(request_certificate().request).public_bytes(serialization.Encoding.DER)
+    request = x509.load_pem_x509_csr(generate_key_and_csr().request).public_bytes(serialization.Encoding.DER)
     forged = bytearray(request)
     forged[-1] ^= 1
     pem = x509.load_der_x509_csr(bytes(forged)).public_bytes(serialization.Encoding.PEM)
@@ -110,7 +110,7 @@ def test_join_lifetime_is_refused_when_out_of_range(authority, clock, minutes) -
 
 def test_lifetime_is_cut_when_the_authority_ends_before(clock) -> None:
     short = create_authority("c1" * 16, clock=clock, days=10)
-    signed = load_certificate(short.sign_node(request_certificate().request, NodeId(1), clock=clock))
+    signed = load_certificate(short.sign_node(generate_key_and_csr().request, NodeId(1), clock=clock))
     assert signed.not_valid_after_utc == load_certificate(short.certificate).not_valid_after_utc
 
 
@@ -128,5 +128,5 @@ def test_authority_is_refused_when_key_and_certificate_differ(authority, clock) 
 
 
 def test_keys_stay_hidden_when_printed(authority, clock) -> None:
-    shown = repr(authority) + repr(authority.issue_operator("ann", clock=clock)) + repr(request_certificate())
+    shown = repr(authority) + repr(authority.issue_operator("ann", clock=clock)) + repr(generate_key_and_csr())
     assert "PRIVATE" not in shown

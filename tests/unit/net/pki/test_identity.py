@@ -12,7 +12,7 @@ from dwd.base.errors import AlreadyExists, Corrupt, NotFound, PermissionDenied, 
 from dwd.base.ids import ClusterId, NodeId
 from dwd.net.pki import identity
 from dwd.net.pki.authority import create_authority
-from dwd.net.pki.credentials import request_certificate
+from dwd.net.pki.credentials import generate_key_and_csr
 
 GOLDEN = Path(__file__).parent / "golden"
 DAY_MS = 86_400_000
@@ -137,7 +137,7 @@ def test_clock_is_blamed_when_it_is_far_behind(directory, clock) -> None:
 def test_new_certificate_is_kept_when_renewed(directory, authority, clock) -> None:
     present = identity.load(directory, clock=clock)
     clock.now_ms += 1000 * DAY_MS
-    request = request_certificate()
+    request = generate_key_and_csr()
     signed = authority.sign_node(request.request, NodeId(5), clock=clock)
     renewed = identity.renew(directory, present, certificate=signed, key=request.key, clock=clock)
     clock.now_ms += 80 * DAY_MS
@@ -147,7 +147,7 @@ def test_new_certificate_is_kept_when_renewed(directory, authority, clock) -> No
 
 def test_old_certificate_stays_when_the_new_one_is_another_nodes(directory, authority, clock) -> None:
     present = identity.load(directory, clock=clock)
-    request = request_certificate()
+    request = generate_key_and_csr()
     signed = authority.sign_node(request.request, NodeId(6), clock=clock)
     with pytest.raises(Corrupt):
         identity.renew(directory, present, certificate=signed, key=request.key, clock=clock)

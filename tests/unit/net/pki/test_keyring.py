@@ -60,7 +60,7 @@ def test_box_is_refused_when_cut_off() -> None:
 def test_old_boxes_open_and_new_ones_use_the_new_key_when_rotated() -> None:
     old = new_keyring()
     before = old.seal(b"data", context=b"")
-    rotated = old.rotated()
+    rotated = old.with_new_key()
     after = rotated.seal(b"data", context=b"")
     assert rotated.active_version == 2
     assert rotated.open(before, context=b"") == rotated.open(after, context=b"") == b"data"
@@ -94,7 +94,7 @@ def test_cache_of_subkeys_stays_bounded_when_many_processes_sealed(monkeypatch) 
 
 
 def test_keys_come_back_when_encoded() -> None:
-    ring = new_keyring().rotated().rotated()
+    ring = new_keyring().with_new_key().with_new_key()
     again = decode_keyring(ring.encode())
     assert again.encode() == ring.encode()
     assert again.active_version == 3

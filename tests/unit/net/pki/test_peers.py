@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from dwd.base.errors import Unauthenticated, VersionRefused
 from dwd.base.ids import ClusterId, NodeId
 from dwd.net.pki.authority import create_authority
-from dwd.net.pki.credentials import request_certificate
+from dwd.net.pki.credentials import generate_key_and_csr
 from dwd.net.pki.peers import PeerKind, check_validity, load_certificate, parse_identity
 
 CLUSTER = ClusterId("c1" * 16)
@@ -19,7 +19,7 @@ DAY_MS = 86_400_000
 
 
 def test_node_is_read_when_certificate_is_der_or_pem(authority, clock) -> None:
-    pem = authority.sign_node(request_certificate().request, NodeId(0xAB), clock=clock, lasting=timedelta(days=3))
+    pem = authority.sign_node(generate_key_and_csr().request, NodeId(0xAB), clock=clock, lasting=timedelta(days=3))
     der = load_certificate(pem).public_bytes(Encoding.DER)
     peer = parse_identity(pem, CLUSTER)
     assert peer == parse_identity(der, CLUSTER)

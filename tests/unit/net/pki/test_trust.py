@@ -8,8 +8,8 @@ from dwd.base.errors import Corrupt, Unauthenticated
 from dwd.base.ids import NodeId
 from dwd.net.pki import identity
 from dwd.net.pki.authority import create_authority
-from dwd.net.pki.credentials import request_certificate
-from dwd.net.pki.trust import AUTHORITIES_MAX, authorities_of, authority_name, authority_names, bundle_of, issuer_in
+from dwd.net.pki.credentials import generate_key_and_csr
+from dwd.net.pki.trust import AUTHORITIES_MAX, authorities_of, authority_name, authority_names, bundle_of, find_issuer
 
 
 def test_a_bundle_holds_each_authority_once_in_order(authority, clock) -> None:
@@ -32,21 +32,23 @@ def test_a_bundle_is_bounded(authority, clock) -> None:
 
 def test_the_issuer_is_found_wherever_it_stands(authority, clock) -> None:
     other = create_authority(authority.cluster_id, clock=clock)
-    signed = authority.sign_node(request_certificate().request, NodeId(1), clock=clock)
-    found = issuer_in(signed, bundle_of((other.certificate, authority.certificate)))
+    signed = authority.sign_node(generate_key_and_csr().request, NodeId(1), clock=clock)
+    found = find_issuer(signed, bundle_of((other.certificate, authority.certificate)))
     assert found is not None
     assert authority_name(found) == authority_name(authority.certificate)
-    assert issuer_in(signed, other.certificate) is None
+    assert find_issuer(signed, other.certificate) is None
 
 
 def test_a_node_trusts_two_authorities_after_it_was_read_again(tmp_path, authority, clock, new_identity) -> None:
     present = new_identity(5)
     identity.create(tmp_path / "identity", present)
     other = create_authority(authority.cluster_id, clock=clock)
-    trusting = identity.trust(tmp_path / "identity", present, (other.certificate, authority.certificate))
+    trusting = identity.set_trusted_authorities(
+        tmp_path / "identity", present, (other.certificate, authority.certificate)
+    )
     assert identity.load(tmp_path / "identity", clock=clock) == trusting
     assert identity.issuer_name(trusting) == authority_name(authority.certificate)
-    assert set(identity.authority_lives(trusting)) == {
+    assert set(identity.get_ca_validity_periods(trusting)) == {
         authority_name(authority.certificate),
         authority_name(other.certificate),
     }
@@ -57,5 +59,5 @@ def test_the_authority_of_the_own_certificate_cannot_be_left_out(tmp_path, autho
     identity.create(tmp_path / "identity", present)
     other = create_authority(authority.cluster_id, clock=clock)
     with pytest.raises(Corrupt):
-        identity.trust(tmp_path / "identity", present, (other.certificate,))
+        identity.set_trusted_authorities(tmp_path / "identity", present, (other.certificate,))
     assert identity.load(tmp_path / "identity", clock=clock) == present

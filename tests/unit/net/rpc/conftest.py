@@ -14,7 +14,7 @@ import pytest
 from dwd.base.errors import NotFound, PermissionDenied, Unavailable
 from dwd.base.ids import ClusterId, NodeId
 from dwd.net.pki.authority import Authority, create_authority
-from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.pki.peers import Peer
 from dwd.net.rpc.admission import Limits
 from dwd.net.rpc.channels import Channels
@@ -71,7 +71,7 @@ class World:
 
     def node(self, node_id: int, *, authority: Authority | None = None, clock: Any = None, days: int = 3) -> Credential:
         signer = authority or self.authority
-        request = request_certificate()
+        request = generate_key_and_csr()
         return Credential(
             cluster_id=signer.cluster_id,
             authority=signer.certificate,

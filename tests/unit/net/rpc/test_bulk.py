@@ -176,7 +176,7 @@ async def test_a_lane_ends_when_its_node_is_removed() -> None:
 async def test_a_message_is_refused_when_it_was_damaged_or_is_too_large() -> None:
     near, far = socket.socketpair()
     with far:
-        lane = await SocketCarrier.over(near)
+        lane = await SocketCarrier.from_socket(near)
         far.sendall(b"\0\0\0\x05x1234" + b"\x7f\0\0\0")
         with pytest.raises(Unavailable, match="corrupted"):
             await Checksummed(lane).read()

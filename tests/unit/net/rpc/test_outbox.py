@@ -11,7 +11,7 @@ def test_the_urgent_leaves_first_and_the_others_in_their_turn() -> None:
         box.add(f"a{number}", 1, 0)
         box.add(f"b{number}", 1, 1)
         box.add(f"c{number}", 1, 2)
-    left = [box.pop(box.turn()) for _ in range(40)]
+    left = [box.pop(box.choose_queue()) for _ in range(40)]
     assert left[0] == "a0"
     first_of_b, first_of_c = left.index("b0"), left.index("c0")
     assert first_of_b == PASSED_OVER_MAX

@@ -17,7 +17,7 @@ from dwd.net.rpc.channels import TCP_THIN_LINEAR_TIMEOUTS
 from dwd.net.rpc.routes import table
 from dwd.net.rpc.routes.service import RoutingService
 from dwd.net.rpc.routes.table import DIRECT, Route, Routes
-from dwd.net.rpc.routes.tunnel import SocketPipe, join, over_tcp, through
+from dwd.net.rpc.routes.tunnel import SocketPipe, open_relayed_pipe, open_tcp_pipe, splice_pipes
 from dwd.net.rpc.server import RpcServer
 from dwd.raft.rpc.silence import OVERLOADED_LOOKS, SilenceDetector
 from dwd.runtime.tasks import Tasks
@@ -50,7 +50,7 @@ class Net:
             self.stack.push_async_callback(routes.close)
             server = self.servers[node] = RpcServer("127.0.0.1:0", credential, world.members, clock=world.clock)
             server.add_generic("test.Service", Handlers().methods())
-            RoutingService(known, partial(routes.suspect, suddenly=True, tells=False)).register(server)
+            RoutingService(known, partial(routes.schedule_probe, suddenly=True, tells=False)).register(server)
             world.members.addresses[node] = f"127.0.0.1:{await server.start()}"
             world.servers.append(server)
         self.heal()
@@ -118,8 +118,8 @@ async def test_small_packets_are_used_when_large_ones_get_lost(net: Net) -> None
         with connection:
             if connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG) > 1_360:
                 await asyncio.Event().wait()
-            async with over_tcp(net.world.members.addresses[B]) as far:
-                await join(SocketPipe(connection), far)
+            async with open_tcp_pipe(net.world.members.addresses[B]) as far:
+                await splice_pipes(SocketPipe(connection), far)
 
     async def accept() -> None:
         while True:
@@ -177,7 +177,7 @@ async def test_only_connections_to_a_suspected_node_retransmit_sooner(net: Net) 
 
 async def test_an_intermediary_connects_only_to_members_and_only_for_members(net: Net) -> None:
     async def tunnel_to(target: NodeId) -> None:
-        async with through(net.routes[A].channels, C, target) as pipe:
+        async with open_relayed_pipe(net.routes[A].channels, C, target) as pipe:
             await pipe.read()
 
     with pytest.raises(NotFound):
@@ -192,11 +192,11 @@ def test_only_a_node_that_was_heard_steadily_is_missed_and_only_once() -> None:
     silence = SilenceDetector(missed.append)
     for heard in ({A, B, C}, {A, C}, {A, C}, set(), {C}, {C}, {C}):
         silence.heard |= heard
-        silence.look()
+        silence.poll()
     assert missed == [A]
     for heard in ({A, B, C}, {A, B, C}):
         silence.heard |= heard
-        silence.look()
+        silence.poll()
     assert missed == [A, A], "its return is told once too"
 
 
@@ -205,7 +205,7 @@ def test_a_node_whose_beats_are_slow_is_not_missed_between_them() -> None:
     silence = SilenceDetector(missed.append)
     for look in range(100):
         silence.heard |= {A} if look * 250 % 600 < 250 else set()
-        silence.look()
+        silence.poll()
     assert not missed
 
 
@@ -213,6 +213,6 @@ def test_a_node_counts_as_overloaded_for_a_while_after_it_has_asked_for_a_long_g
     silence, seen = SilenceDetector(lambda _: None), []
     for asked_ms in (80, 400, *[0] * OVERLOADED_LOOKS):
         silence.gaps.asked_ms[A] = asked_ms
-        silence.look()
+        silence.poll()
         seen.append(silence.gaps.is_overloaded(A))
     assert seen == [False, *[True] * OVERLOADED_LOOKS, False]

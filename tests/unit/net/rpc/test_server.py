@@ -28,7 +28,7 @@ from dwd.net.pki.authority import create_authority
 from dwd.net.pki.peers import NODE_DOMAIN, load_certificate
 from dwd.net.rpc import server as rpc_server
 from dwd.net.rpc.admission import Limits
-from dwd.net.rpc.calls import call, translated
+from dwd.net.rpc.calls import call, translate_grpc_errors
 from dwd.net.rpc.guard import peer_of
 from dwd.net.rpc.options import channel_options
 from dwd.net.rpc.server import RpcServer
@@ -215,7 +215,7 @@ async def test_streams_end_with_the_reason_when_their_node_is_removed(world, han
         await handlers.hold.wait()
 
     async def run() -> None:
-        with translated(sent=False):
+        with translate_grpc_errors(sent=False):
             if method == "Gather":
                 await channel.stream_unary("/test.Service/Gather")(endless(), timeout=SECONDS)
             else:
@@ -237,7 +237,7 @@ async def test_streams_end_when_their_caller_would_not_be_admitted_any_more(worl
     channels = world.channels(world.authority.issue_operator("ann", clock=world.clock))
 
     async def run() -> None:
-        with translated(sent=False):
+        with translate_grpc_errors(sent=False):
             async for _ in channels.to(NodeId(1)).unary_stream("/test.Service/Drip")(b"", timeout=SECONDS):
                 pass
 
@@ -262,7 +262,7 @@ async def test_streams_end_by_themselves_when_what_admitted_their_caller_is_too_
     channels = world.channels(world.authority.issue_operator("ann", clock=world.clock))
 
     async def run() -> None:
-        with translated(sent=False):
+        with translate_grpc_errors(sent=False):
             async for _ in channels.to(NodeId(1)).unary_stream("/test.Service/Drip")(b"", timeout=SECONDS):
                 pass
 
@@ -279,7 +279,7 @@ async def test_calls_and_streams_end_when_the_certificate_runs_out(world, handle
     channels = world.channels(world.node(2, days=3))
 
     async def run() -> None:
-        with translated(sent=False):
+        with translate_grpc_errors(sent=False):
             async for _ in channels.to(NodeId(1)).unary_stream("/test.Service/Drip")(b"", timeout=SECONDS):
                 pass
 
@@ -378,7 +378,7 @@ async def test_streams_are_told_when_the_server_stops(world, handlers) -> None:
     channel = world.channels(world.node(2)).to(NodeId(1))
 
     async def run() -> None:
-        with translated(sent=False):
+        with translate_grpc_errors(sent=False):
             async for _ in channel.unary_stream("/test.Service/Drip")(b"", timeout=SECONDS):
                 pass
 
@@ -390,7 +390,7 @@ async def test_streams_are_told_when_the_server_stops(world, handlers) -> None:
 
 
 async def _collect(answers: Any, into: list[bytes]) -> None:
-    with translated(sent=True):
+    with translate_grpc_errors(sent=True):
         async for chunk in answers:
             into.append(chunk)  # noqa: PERF401 - what came before an error must stay
 

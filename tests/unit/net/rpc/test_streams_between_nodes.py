@@ -188,7 +188,7 @@ async def test_a_node_whose_loop_is_slow_gets_its_messages_in_fewer_frames(
     monkeypatch.setattr(gaps, "measure", AsyncMock())
     gaps.own_ms = GAP_MS_MAX
     busy.say(peer)
-    await until(lambda: peer.transport._silence.gaps.seconds_for(busy.id))
+    await until(lambda: peer.transport._silence.gaps.get_pause_seconds(busy.id))
     began = loop.time()
     for _ in range(20):
         peer.say(busy)

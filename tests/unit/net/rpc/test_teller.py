@@ -144,7 +144,7 @@ async def test_nothing_is_broken_when_the_old_way_ends_after_the_peer_moved() ->
 
 async def test_a_break_is_noticed_when_nothing_is_told() -> None:
     async with telling() as (side, listener):
-        side.teller.urge()
+        side.teller.force_send()
         await until(lambda: listener.streams == 1)
         listener.wire.ends[0].cut()
         await until(lambda: len(side.broken) == 1)

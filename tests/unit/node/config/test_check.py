@@ -16,7 +16,7 @@ from dwd.base.ids import ClusterId, NodeId
 from dwd.net.keys.node_encryption import new_key_pair
 from dwd.net.pki import identity
 from dwd.net.pki.authority import create_authority
-from dwd.net.pki.credentials import Credential, certificate_pem, new_private_key, private_key_pem, request_certificate
+from dwd.net.pki.credentials import Credential, certificate_pem, generate_key_and_csr, new_private_key, private_key_pem
 from dwd.node.config.check import check
 from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
@@ -152,7 +152,7 @@ def test_both_files_are_faults_when_neither_is_there(configured, tmp_path) -> No
 
 def test_identity_is_a_fault_when_it_expired_or_others_can_read_it(configured, tmp_path) -> None:
     authority = create_authority(ClusterId("c1" * 16), clock=CLOCK)
-    request = request_certificate()
+    request = generate_key_and_csr()
     credential = Credential(
         cluster_id=authority.cluster_id,
         authority=authority.certificate,

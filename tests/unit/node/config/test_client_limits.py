@@ -38,7 +38,7 @@ def test_limits_of_one_process(
 def test_defaults_grow_only_into_spare_descriptors(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dwd.runtime.resources.memory_bytes", lambda: 64 * GIB)
     budget = fd_budget(Settings(), 12_000)
-    assert (budget.short, budget.grpc) == (False, 2_048)
+    assert (budget.is_too_low, budget.grpc) == (False, 2_048)
     assert 11_998 <= budget.store + budget.s3 + budget.grpc + budget.admin + budget.sql <= 12_000
 
 

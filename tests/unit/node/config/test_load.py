@@ -10,7 +10,7 @@ import pytest
 from dwd.base.errors import InvalidArgument, NotFound, StorageFailed
 from dwd.base.ids import NodeId
 from dwd.features.sql.service import settings as sql
-from dwd.node.config.listing import listing
+from dwd.node.config.listing import list_effective_settings
 from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
 from dwd.runtime.resources import count_spare_bytes
@@ -268,9 +268,9 @@ def test_auto_starts_processes_as_far_as_cores_and_memory_allow(monkeypatch, wri
     settings = load(write('[gateway]\nworkers = "Auto"\n'), {"DWD_BLOCKS_DEVICE_PROCESSES": "auto"})
     assert (settings.gateway.workers, settings.blocks.device_processes) == (workers, workers > 0)
     assert load(None, {}) == settings
-    assert all(row.is_default for row in listing(settings))
+    assert all(row.is_default for row in list_effective_settings(settings))
     numbered = load(None, {"DWD_GATEWAY_WORKERS": "1"})
-    assert [row.key for row in listing(numbered) if not row.is_default] == ["workers"]
+    assert [row.key for row in list_effective_settings(numbered) if not row.is_default] == ["workers"]
     assert not numbered.blocks.device_processes
     many = load(write("".join(f'[[device]]\npath = "/srv/{number}"\n' for number in range(12))), {})
     assert many.blocks.device_processes == (workers > 0 and gib > 3)

@@ -10,7 +10,7 @@ from contextlib import suppress
 import pytest
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.validation.fields import declared_as
+from dwd.base.validation.fields import get_declared_field
 from dwd.base.work import finish
 from dwd.objects.access.context import Context
 from dwd.objects.access.document import read_policy
@@ -85,7 +85,7 @@ def test_colon_inside_a_variable_does_not_part_an_arn() -> None:
     ids=lambda value: value if isinstance(value, str) else "",
 )
 def test_refusal_names_the_declared_rule_when_a_policy_breaks_it(rule: str, document: bytes) -> None:
-    field = declared_as("bucket.policy")
+    field = get_declared_field("bucket.policy")
     field.check(policy().decode())
     with pytest.raises(InvalidArgument) as caught:
         field.check(document.decode())

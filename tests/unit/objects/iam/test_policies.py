@@ -20,7 +20,7 @@ from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.migrations.commands import LowerVersion
 from dwd.meta.core.versions import NEWEST
 from dwd.objects.access.actions import Action
-from dwd.objects.authorisation import visit
+from dwd.objects.authorisation import load_bucket_access
 from dwd.objects.iam.key_use import KeyUseRecorder
 from dwd.objects.iam.policies import PolicyReader
 from dwd.objects.values import Caller
@@ -111,9 +111,9 @@ async def test_prefix_is_allowed_as_a_whole_only_if_no_own_policy_reaches_into_i
     await world.user("ann")
     await attach(world, "ann", ("Allow", "GetObject", "one/a/*"), ("Deny", "GetObject", "one/a/secret/*"))
     view = world.context.meta.view
-    rights = await PolicyReader(view).of_user(view.iam(Entity.USER, "ann"))
+    rights = await PolicyReader(view).build_user_rights(view.iam(Entity.USER, "ann"))
     caller = Caller(user="ann", access_key="", admin=False, rights=rights)
-    at = await visit(world.node.context, caller, "one", deadline=soon())
+    at = await load_bucket_access(world.node.context, caller, "one", deadline=soon())
     assert [at.allows_all(Action.GET_OBJECT, one, exact=False) for one in ("a/open/", "a/", "b/")] == [
         True,
         False,

@@ -28,7 +28,7 @@ from dwd.net.middleware.request import Interface, Request
 from dwd.objects.core.headers import encode_headers
 from dwd.objects.notifications.sender import SKEW_MS_MAX
 from dwd.objects.notifications.webhook import Webhook
-from dwd.objects.restore import restoring
+from dwd.objects.restore import build_restore_command
 from dwd.objects.settings import OUTBOX_BYTES_MAX
 from dwd.objects.values import ObjectHeaders, Precondition
 from dwd.runtime.worker import Progress
@@ -125,7 +125,7 @@ async def test_transition_restore_and_expiry_have_their_names_and_fields(node: O
     move = MoveVersions(bucket="bkt", bucket_epoch=bucket.epoch, storage_class="GLACIER", versions=(moved,))
     await node.meta.shard(SHARD, move, deadline=soon())
     for until_unix_ms in (86_400_000, 0):
-        await node.meta.keyed(restoring(*await rows(node, "k"), until_unix_ms), deadline=soon())
+        await node.meta.keyed(build_restore_command(*await rows(node, "k"), until_unix_ms), deadline=soon())
     await put(node, "kept")
     for key, versioning in (("k", Versioning.OFF), ("kept", Versioning.ENABLED)):
         old = Expired(key=key, version=NULL_VERSION, seen=(await rows(node, key))[0].changed, newer=0)

@@ -12,7 +12,7 @@ from dwd.base.crdt.register import NO_DOT, Register
 from dwd.base.ids import RegionId, Stamp
 from dwd.base.notifications import OFFERED, Rule, encode_rules
 from dwd.base.strong_buckets import Pact, PactState
-from dwd.base.versions import NULL_VERSION, Versioning, draft_dot
+from dwd.base.versions import NULL_VERSION, Versioning, draft_stamp
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.commands import DeleteObject, HoldFence, Precondition, PutObject
 from dwd.meta.core.shard.outbox.commands import PeekQueue, SetSubscription
@@ -22,7 +22,7 @@ from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.core.shard.strong.commands import DropDraft, EnactDecree
 from dwd.meta.core.shard.strong.rows import Decree
 from dwd.meta.core.versions import NEWEST, OLDEST
-from dwd.regions.strong.core.decrees import Motion, amended
+from dwd.regions.strong.core.decrees import Motion, apply_proposal
 from tests.support.fakes.meta_group import Group
 
 HERE, THERE = RegionId(1), RegionId(2)
@@ -59,7 +59,7 @@ def told(shard: Group) -> list[str]:
 def own(shard: Group, etag: str | None, *, if_match: tuple[str, ...] = ()) -> Motion:
     put = PutObject(bucket="b", key="k", bucket_epoch=1, size=1, etag=etag or "", inline=b"x", era=1)
     receipt = shard.send(put if etag else DeleteObject(bucket="b", key="k", bucket_epoch=1, era=1))
-    return Motion(draft=draft_dot(receipt.count), etag=etag, condition=Precondition(if_match=if_match))
+    return Motion(draft=draft_stamp(receipt.count), etag=etag, condition=Precondition(if_match=if_match))
 
 
 def remote(shard: Group, etag: str | None, after: Stamp = NO_DOT) -> Motion:
@@ -91,7 +91,7 @@ def enact(shard: Group, decree: Decree) -> None:
 def test_replicated_change_is_one_event_when_it_arrives_twice(shard: Group) -> None:
     decree = Decree()
     for etag in ("a", "b", None):
-        decree = amended(decree, remote(shard, etag, decree.dot))
+        decree = apply_proposal(decree, remote(shard, etag, decree.dot))
         replicate(shard, decree)
         replicate(shard, decree)
     assert told(shard) == ["a", "b", ""]
@@ -101,7 +101,7 @@ def test_chosen_writes_are_told_in_their_order_when_only_the_last_is_shown(stron
     last, decree = own(strong, "last"), Decree()
     refused = own(strong, "refused", if_match=("other",))
     for motion in (own(strong, None), own(strong, "first"), refused, own(strong, None), last):
-        decree = amended(decree, motion)
+        decree = apply_proposal(decree, motion)
     assert told(strong) == []
     enact(strong, decree)
     enact(strong, decree)
@@ -112,7 +112,7 @@ def test_chosen_writes_are_told_in_their_order_when_only_the_last_is_shown(stron
 def test_order_is_that_of_the_votes_when_replication_comes_before_the_verdict(strong: Group, order: list[str]) -> None:
     motions, decree = {"own": own(strong, "own"), "remote": remote(strong, "remote")}, Decree()
     for name in order:
-        decree = amended(decree, motions[name])
+        decree = apply_proposal(decree, motions[name])
         if name == "remote":
             replicate(strong, decree)
     enact(strong, decree)
@@ -121,6 +121,6 @@ def test_order_is_that_of_the_votes_when_replication_comes_before_the_verdict(st
 
 def test_replicated_write_is_told_when_the_draft_before_it_is_given_up(strong: Group) -> None:
     motion = own(strong, "own")
-    replicate(strong, amended(Decree(), remote(strong, "remote")))
+    replicate(strong, apply_proposal(Decree(), remote(strong, "remote")))
     strong.send(DropDraft(bucket="b", key="k", draft=motion.draft))
     assert told(strong) == ["remote"]

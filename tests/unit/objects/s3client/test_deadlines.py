@@ -18,7 +18,7 @@ from dwd.objects.s3client.credentials import FixedCredentials
 from dwd.objects.s3client.request_timer import PROGRESS_BYTES, RequestTimer
 from dwd.objects.s3client.server import Server
 from dwd.runtime.clock import SystemClock
-from dwd.runtime.silence import limit_silence, watch_progress
+from dwd.runtime.silence import limit_inactivity, watch_progress
 from tests.contract.remote_bucket_contract import Given, code_of, content, listed, md5
 from tests.support.fakes.scripted_server import MODIFIED, NoChance, error, scripted
 from tests.support.fakes.virtual_time import run_virtually
@@ -137,7 +137,7 @@ def test_upload_lasts_while_the_server_acknowledges_buffered_bytes(monkeypatch: 
         began, name = now(), "dwd.objects.s3client.request_timer.acknowledged_bytes"
         monkeypatch.setattr(name, lambda _: 500 * min(now() - began, 1_000))
         with suppress(TimeoutError):
-            async with limit_silence(600), timer.run():
+            async with limit_inactivity(600), timer.run():
                 timer.watch(Mock())
                 await asyncio.Event().wait()
         return now() - began

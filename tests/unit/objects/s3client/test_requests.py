@@ -40,7 +40,7 @@ TEXT = st.text(st.characters(exclude_categories=["Cs"]), min_size=1, max_size=20
     ],
 )
 def test_bucket_is_found_in_path_or_host(place: ServerAddress, bucket: str, base: tuple[str, str]) -> None:
-    assert place.base(bucket) == base
+    assert place.url_parts(bucket) == base
 
 
 @pytest.mark.parametrize(

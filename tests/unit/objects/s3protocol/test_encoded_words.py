@@ -8,12 +8,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dwd.objects.s3protocol.encoded_words import header_text
+from dwd.objects.s3protocol.encoded_words import encode_header_text
 
 
 @given(text=st.text(st.characters(exclude_categories=["Cs", "Cc"]), max_size=300))
 def test_text_comes_back_when_its_words_are_decoded(text: str) -> None:
-    written = header_text(text)
+    written = encode_header_text(text)
     assert written.isascii()
     if text.isascii():
         assert written == text
@@ -24,8 +24,8 @@ def test_text_comes_back_when_its_words_are_decoded(text: str) -> None:
 
 @pytest.mark.parametrize("text", ["", "plain", 'attachment; filename="a b.txt"', "=?utf-8?b?w7w=?="])
 def test_text_stays_as_it_is_when_it_is_ascii(text: str) -> None:
-    assert header_text(text) == text
+    assert encode_header_text(text) == text
 
 
 def test_words_are_the_ones_of_the_rfc() -> None:
-    assert header_text("Miniö") == "=?utf-8?b?TWluacO2?="
+    assert encode_header_text("Miniö") == "=?utf-8?b?TWluacO2?="

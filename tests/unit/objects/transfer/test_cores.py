@@ -20,7 +20,13 @@ from dwd.objects.transfer.core.comparison import (
     copied_headers,
     is_newer,
 )
-from dwd.objects.transfer.core.part_sizes import PARTS_MAX, cut, etag_part_count, fits_part_count, own_part_bytes
+from dwd.objects.transfer.core.part_sizes import (
+    PARTS_MAX,
+    choose_part_bytes,
+    etag_part_count,
+    fits_part_count,
+    split_into_parts,
+)
 from dwd.objects.transfer.core.progress import (
     FailedObject,
     MirrorStatus,
@@ -48,7 +54,7 @@ def an_object(**changes: object) -> RemoteObject:
 def test_cursor_fits_and_comes_back_whatever_the_keys_are(
     troubles: list[FailedObject], uploads: list[OpenUpload], after: str
 ) -> None:
-    tally = SweepProgress(after=after).with_troubles(troubles).with_uploads(uploads)
+    tally = SweepProgress(after=after).with_failures(troubles).with_uploads(uploads)
     encoded = encode(tally)
     assert decode(encoded) == tally
     assert tally.trouble_count == len(troubles)
@@ -80,10 +86,10 @@ def test_parts_are_copied_alike_where_the_copy_may_have_such(
 
 @given(size=st.integers(1, 5 * TIB))
 def test_own_parts_cover_the_object_and_are_not_too_many(size: int) -> None:
-    part_bytes = own_part_bytes(size)
+    part_bytes = choose_part_bytes(size)
     assert -(-size // part_bytes) <= PARTS_MAX
     if size < 100 * part_bytes:
-        spans = cut(size, part_bytes)
+        spans = split_into_parts(size, part_bytes)
         assert spans[0].start == 0
         assert spans[-1].end == size
         assert all(left.end == right.start for left, right in pairwise(spans))

@@ -26,7 +26,7 @@ from dwd.objects.transfer import histories
 from dwd.objects.transfer.bucket_pair import BucketOpener
 from dwd.objects.transfer.core.progress import SweepProgress
 from dwd.objects.transfer.core.version_plan import VersionCopy, plan_key
-from dwd.objects.transfer.import_job import SWEEPS_MAX, ImportKind, prove
+from dwd.objects.transfer.import_job import SWEEPS_MAX, ImportKind, sweep_until_equal
 from dwd.objects.transfer.own_versions import OwnVersions
 from dwd.objects.transfer.version_sweep import VersionSweep
 from dwd.runtime.clock import SystemRng
@@ -67,7 +67,7 @@ class Site:
             source=source, origin=Origin(version=version, stamp=stamp_of(at_ms)), there=None, is_copied=False
         )
         own = OwnVersions(node.context, node.service, "old")
-        await (own.put_marker(copy) if body is None else own.at(copy).put(key, Given(body)))
+        await (own.put_marker(copy) if body is None else own.bucket_at_version(copy).put(key, Given(body)))
         return version
 
     async def state(self, bucket: str) -> list[Any]:
@@ -329,7 +329,7 @@ async def test_kept_object_does_not_hide_that_the_source_changes() -> None:
 
     sweep: Any = SimpleNamespace(tally=SweepProgress(), run=run, noun="version")
     with pytest.raises(Conflict, match="still being written to"):
-        await prove(SimpleNamespace(conclude=print), sweep, "new", must_settle=True)
+        await sweep_until_equal(SimpleNamespace(conclude=print), sweep, "new", must_settle=True)
 
 
 async def test_write_in_the_target_does_not_hide_that_tags_change_in_the_source(site: Site, monkeypatch) -> None:

@@ -68,7 +68,7 @@ def single_leader() -> Node:
     leader = node(1)
     leader.tick()
     for _ in range(4):
-        leader.persisted(leader.take_effects().write)
+        leader.report_persisted(leader.take_effects().write)
     assert leader.status().role is Role.LEADER
     return leader
 
@@ -79,10 +79,10 @@ def test_entries_are_not_applied_when_an_older_write_of_the_same_index_is_durabl
     first = follower.take_effects()
     follower.step(append(2, 0, 0, entry(1, 2), commit=1, source=3))
     second = follower.take_effects()
-    follower.persisted(first.write)
+    follower.report_persisted(first.write)
     assert follower.take_effects().committed == ()
     assert follower.status().persisted == 0
-    follower.persisted(second.write)
+    follower.report_persisted(second.write)
     assert follower.take_effects().committed == (entry(1, 2),)
 
 
@@ -123,7 +123,7 @@ def test_replacing_a_committed_entry_is_a_violation_when_tried() -> None:
 
 def test_a_durable_report_of_the_future_is_a_violation_when_made() -> None:
     with pytest.raises(InvariantViolation):
-        node().persisted(WriteId(1))
+        node().report_persisted(WriteId(1))
 
 
 def test_stamps_rise_when_the_clock_stands_or_goes_back() -> None:
@@ -141,7 +141,7 @@ def test_proposals_are_refused_as_busy_when_too_much_is_not_committed() -> None:
     effects = leader.take_effects()
     assert [a.proposal for a in effects.accepted] == [1], "a large one is taken when nothing else waits"
     assert [(r.proposal, r.error.code) for r in effects.refused] == [(2, "raft.uncommitted_full")]
-    leader.persisted(effects.write)
+    leader.report_persisted(effects.write)
     assert leader.status().uncommitted_bytes == 0
 
 
@@ -150,7 +150,7 @@ def test_applying_is_not_flooded_when_it_lags() -> None:
     limit = NodeOptions().apply_bytes_max
     leader.propose([(ProposalId(1), b"x" * limit), (ProposalId(2), b"y")], unix_ms=1)
     leader.applied(leader.status().commit)
-    leader.persisted(leader.take_effects().write)
+    leader.report_persisted(leader.take_effects().write)
     first = leader.take_effects().committed
     assert len(first) == 1
     assert not leader.take_effects().committed

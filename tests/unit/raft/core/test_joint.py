@@ -13,8 +13,8 @@ from dwd.base.ids import NodeId, ReplicaId
 from dwd.raft.core import configure
 from dwd.raft.core.configuration_codec import decode_configuration, encode_configuration
 from dwd.raft.core.configurations import halves_of
-from dwd.raft.core.configure import changed
-from dwd.raft.core.quorum import holds_majority, jointly_agreed
+from dwd.raft.core.configure import apply_member_changes
+from dwd.raft.core.quorum import compute_quorum_index, holds_majority
 from dwd.raft.core.types import ChangeKind, Configuration, ConfigurationChange, Member, MemberRole
 from tests.support.raft.single import members
 
@@ -30,7 +30,7 @@ def change(kind: ChangeKind, replica: int, *, node: int | None = None, priority:
 
 
 def after(present: Configuration, *changes: ConfigurationChange, caught_up: bool = True) -> Configuration:
-    return changed(present, changes, leader=ReplicaId(1), caught_up=lambda _: caught_up)
+    return apply_member_changes(present, changes, leader=ReplicaId(1), caught_up=lambda _: caught_up)
 
 
 def voters(configuration: Configuration) -> list[int]:
@@ -40,22 +40,22 @@ def voters(configuration: Configuration) -> list[int]:
 def test_one_entry_does_when_one_voter_changes() -> None:
     present = members(3, learners=1)
     wanted = after(present, change(ChangeKind.PROMOTE, 4), change(ChangeKind.ADD_LEARNER, 5))
-    assert configure.between(present, wanted) == wanted
+    assert configure.plan_next_configuration(present, wanted) == wanted
 
 
 def test_old_and_new_decide_together_when_two_voters_change() -> None:
     present = members(3, learners=1)
     wanted = after(present, change(ChangeKind.PROMOTE, 4), change(ChangeKind.REMOVE, 2))
-    both = configure.between(present, wanted)
+    both = configure.plan_next_configuration(present, wanted)
     assert halves_of(both) == ((1, 3, 4), (1, 2, 3))
     assert (both.leaving, voters(both)) == ((2,), [1, 3, 4])
-    assert configure.left(both) == wanted
+    assert configure.finalize_joint(both) == wanted
 
 
 def test_a_demoted_voter_votes_with_the_old_ones_when_joint() -> None:
     present = members(5)
     wanted = after(present, change(ChangeKind.DEMOTE, 4), change(ChangeKind.DEMOTE, 5))
-    both = configure.between(present, wanted)
+    both = configure.plan_next_configuration(present, wanted)
     assert halves_of(both) == ((1, 2, 3), (1, 2, 3, 4, 5))
     assert both.leaving == ()
 
@@ -101,8 +101,8 @@ def test_two_decisions_share_a_voter_when_a_group_goes_from_old_to_new(
     old: set[int], new: set[int], has: set[int]
 ) -> None:
     """Whatever has a majority before, while joint, or after: its complement has none at the step beside it."""
-    before, both = _voting(old), configure.between(_voting(old), _voting(new))
-    steps = [halves_of(before), halves_of(both), halves_of(configure.left(both) if both.is_joint else both)]
+    before, both = _voting(old), configure.plan_next_configuration(_voting(old), _voting(new))
+    steps = [halves_of(before), halves_of(both), halves_of(configure.finalize_joint(both) if both.is_joint else both)]
     for one, other in pairwise(steps):
         if holds_majority(one, lambda replica: replica in has):
             assert not holds_majority(other, lambda replica: replica not in has)
@@ -110,14 +110,14 @@ def test_two_decisions_share_a_voter_when_a_group_goes_from_old_to_new(
 
 @given(old=SETS, new=SETS)
 def test_a_configuration_is_the_same_when_it_was_in_the_log(old: set[int], new: set[int]) -> None:
-    both = configure.between(_voting(old), _voting(new))
+    both = configure.plan_next_configuration(_voting(old), _voting(new))
     assert decode_configuration(encode_configuration(both)) == both
 
 
 @given(old=SETS, new=SETS, matches=st.lists(st.integers(0, 20), min_size=10, max_size=10))
 def test_an_index_is_agreed_when_both_halves_have_it(old: set[int], new: set[int], matches: list[int]) -> None:
-    halves = halves_of(configure.between(_voting(old), _voting(new)))
-    agreed = jointly_agreed(halves, lambda replica: matches[replica])
+    halves = halves_of(configure.plan_next_configuration(_voting(old), _voting(new)))
+    agreed = compute_quorum_index(halves, lambda replica: matches[replica])
     assert holds_majority(halves, lambda replica: matches[replica] >= agreed)
     assert not holds_majority(halves, lambda replica: matches[replica] > agreed)
 

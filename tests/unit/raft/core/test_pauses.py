@@ -35,7 +35,7 @@ def replica() -> Node:
 
 def settle(node: Node) -> None:
     while node.has_effects():
-        node.persisted(node.take_effects().write)
+        node.report_persisted(node.take_effects().write)
 
 
 def vote(node: Node, *, pre: bool) -> None:

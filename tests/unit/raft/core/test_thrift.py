@@ -113,7 +113,9 @@ def test_a_voter_does_not_wait_for_the_open_round_nor_confirm_it_when_it_asks() 
     single = leader(members(3))
     single.node.read_index(ReadId(1))
     single.step(request(2))
-    assert [(reply.index, reply.refused) for reply in single.take(ReadReply)] == [(single.node.commit(), False)]
+    assert [(reply.index, reply.refused) for reply in single.take(ReadReply)] == [
+        (single.node.get_commit_index(), False)
+    ]
     assert not any(effects.reads for effects in single.effects)
 
 

@@ -65,7 +65,7 @@ def settle(of: Node) -> list[Effects]:
     taken = []
     while of.has_effects():
         taken.append(of.take_effects())
-        of.persisted(taken[-1].write)
+        of.report_persisted(taken[-1].write)
     return taken
 
 
@@ -111,7 +111,7 @@ def test_vote_leaves_after_its_second_write_when_granted() -> None:
     assert first.hard_state == HardState(term=Term(3), vote=ReplicaId(2), commit=LogIndex(0))
     assert not first.messages_now
     assert not first.messages_durable
-    voter.persisted(first.write)
+    voter.report_persisted(first.write)
     second = voter.take_effects()
     assert second.hard_state == first.hard_state
     assert [m.granted for m in second.messages_durable if isinstance(m, VoteReply)] == [True]

@@ -29,7 +29,7 @@ class Bench:
         self.clock = ManualClock()
         self.guard = ClockGuard(self.clock)
         self.doubts = 0
-        self.guard.on_suspicion(self._doubt)
+        self.guard.on_clock_jump(self._doubt)
         self._ahead_ms = self.clock.unix_ms() - self.clock.monotonic() * 1000
 
     def _doubt(self) -> None:
@@ -40,11 +40,11 @@ class Bench:
 
     def ask(self, *nodes: NodeId, seconds: float = 0.0, voters: tuple[NodeId, ...] = (A, B)) -> None:
         """Ask `nodes`, whose answers take `seconds`; then judge."""
-        self.guard.judge(voters)
+        self.guard.evaluate_skew(voters)
         asked_at, told = self.clock.monotonic(), self.truth_ms()
         for node in nodes:
-            self.guard.heard(node, told, asked_at=asked_at - seconds / 2, answered_at=asked_at + seconds / 2)
-        self.guard.judge(voters)
+            self.guard.record_sample(node, told, asked_at=asked_at - seconds / 2, answered_at=asked_at + seconds / 2)
+        self.guard.evaluate_skew(voters)
 
     def skew(self, milliseconds: int) -> None:
         self.clock.set_unix_ms(self.truth_ms() + milliseconds)
@@ -73,13 +73,13 @@ def test_clock_is_off_when_it_began_a_day_ahead_of_the_others() -> None:
 
 def test_a_leader_is_given_time_when_its_clock_is_off(bench: Bench) -> None:
     bench.ask(A, B)
-    assert not bench.guard.bars(bench.clock.monotonic(), leads=False)
+    assert not bench.guard.forbids_leading(bench.clock.monotonic(), leads=False)
     bench.skew(-DAY_MS)
     bench.ask(A, B)
     now = bench.clock.monotonic()
-    assert bench.guard.bars(now, leads=False)
-    assert not bench.guard.bars(now, leads=True)
-    assert bench.guard.bars(now + HANDOVER_SECONDS, leads=True)
+    assert bench.guard.forbids_leading(now, leads=False)
+    assert not bench.guard.forbids_leading(now, leads=True)
+    assert bench.guard.forbids_leading(now + HANDOVER_SECONDS, leads=True)
 
 
 def test_stamps_go_on_from_before_when_the_clock_jumped(bench: Bench) -> None:
@@ -101,7 +101,7 @@ def test_answers_from_before_count_for_nothing_when_the_clock_jumped(bench: Benc
     bench.clock.advance(0.5)
     bench._ahead_ms += 60_000
     bench.skew(0)
-    bench.guard.judge((A, B))
+    bench.guard.evaluate_skew((A, B))
     assert not bench.guard.off
     bench.ask(A, B)
     assert not bench.guard.off
@@ -185,9 +185,9 @@ def test_clock_is_right_again_only_when_it_was_so_for_a_while(bench: Bench) -> N
 
 def test_node_is_not_asked_again_when_its_answer_is_recent_and_the_clock_right(bench: Bench) -> None:
     bench.ask(A)
-    assert (bench.guard.wants(A), bench.guard.wants(B)) == (False, True)
+    assert (bench.guard.should_poll(A), bench.guard.should_poll(B)) == (False, True)
     bench.clock.advance(RENEW_SECONDS)
-    assert bench.guard.wants(A)
+    assert bench.guard.should_poll(A)
 
 
 @pytest.mark.parametrize("milliseconds", [300, DAY_MS])
@@ -195,4 +195,4 @@ def test_node_is_asked_every_time_when_the_own_clock_is_in_doubt(bench: Bench, m
     bench.ask(A, B)
     bench.skew(milliseconds)
     bench.ask(A, B)
-    assert bench.guard.wants(A)
+    assert bench.guard.should_poll(A)

@@ -173,17 +173,17 @@ async def test_a_range_that_makes_no_sense_is_refused_when_asked_for(bench: Benc
 async def test_how_far_a_receiver_is_is_known_when_it_goes_from_range_to_range(bench: Bench) -> None:
     copies = bench.copies()
     header, _ = await bench.take(copies, request(length=0))
-    assert copies.sending(GroupId(1), ReplicaId(2)) is not None
+    assert copies.get_progress(GroupId(1), ReplicaId(2)) is not None
     same = hash_pages(CONTENT[:MIB])
     await bench.take(copies, request(token=header.token, length=MIB, page_hashes=same))
     await bench.take(copies, request(token=header.token, offset=MIB, length=MIB))
-    found = copies.sending(GroupId(1), ReplicaId(2))
+    found = copies.get_progress(GroupId(1), ReplicaId(2))
     assert found is not None
     assert (found.source, found.bytes_done, found.bytes_total) == (NodeId(9), 2 * MIB, len(CONTENT))
     assert found.bytes_reused == MIB
-    assert copies.sending(GroupId(1), ReplicaId(3)) is None
+    assert copies.get_progress(GroupId(1), ReplicaId(3)) is None
     await bench.take(copies, request(token=header.token, offset=2 * MIB, length=2 * MIB))
-    assert copies.sending(GroupId(1), ReplicaId(2)) is None
+    assert copies.get_progress(GroupId(1), ReplicaId(2)) is None
 
 
 async def test_a_copy_that_nobody_receives_any_more_is_told_from_one_that_is_sent_when_logs_are_to_be_cut(
@@ -191,11 +191,11 @@ async def test_a_copy_that_nobody_receives_any_more_is_told_from_one_that_is_sen
 ) -> None:
     copies = bench.copies()
     header, _ = await bench.take(copies, request(length=0))
-    assert copies.oldest(GroupId(1)) == copies.oldest(GroupId(1), sending=True) == 5
+    assert copies.find_oldest_index(GroupId(1)) == copies.find_oldest_index(GroupId(1), sending=True) == 5
     await bench.take(copies, request(token=header.token, length=RANGE_BYTES))
-    assert copies.oldest(GroupId(1)) == 5
-    assert copies.oldest(GroupId(1), sending=True) is None
-    assert copies.oldest(GroupId(2)) is None
+    assert copies.find_oldest_index(GroupId(1)) == 5
+    assert copies.find_oldest_index(GroupId(1), sending=True) is None
+    assert copies.find_oldest_index(GroupId(2)) is None
 
 
 async def test_a_copy_is_shared_when_it_is_new_enough_and_made_again_when_not(bench: Bench) -> None:
@@ -212,7 +212,7 @@ async def test_the_copy_is_there_for_the_next_when_the_first_to_ask_gave_up_wait
         async with asyncio.timeout(0.05):
             await bench.take(copies, request())
     bench.gate.set()
-    await until(lambda: copies.oldest(GroupId(1)) == 5, "the copy to be finished")
+    await until(lambda: copies.find_oldest_index(GroupId(1)) == 5, "the copy to be finished")
     await bench.take(copies, request())
     assert bench.made == 1
 
@@ -242,7 +242,7 @@ async def test_a_copy_and_its_hashes_go_when_nobody_read_them_for_a_while(bench:
     copies.sweep()
     assert bench.files() == 0
     copies.sweep()
-    assert copies.sending(GroupId(1), ReplicaId(2)) is None
+    assert copies.get_progress(GroupId(1), ReplicaId(2)) is None
 
 
 async def test_nothing_is_left_when_a_copy_cannot_be_made(bench: Bench) -> None:

@@ -65,7 +65,7 @@ async def test_the_group_goes_on_without_a_member_when_it_was_removed(tmp_path: 
     async with TestCluster(tmp_path, 3) as cluster:
         await cluster.put("a", "1")
         gone = (await cluster.followers())[0]
-        member = gone.host.status(GROUP).configuration.on_node(gone.id)
+        member = gone.host.status(GROUP).configuration.find_on_node(gone.id)
         assert member is not None
         left = await change(cluster, ChangeKind.REMOVE, member)
         assert left.find(member.replica) is None

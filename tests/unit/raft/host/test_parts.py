@@ -126,10 +126,10 @@ class TestPersister:
         async with Tasks("test", failed) as tasks:
             log, stirred = MemoryLogStore(), list[GroupId]()
             persister = Persister(log, SystemClock(), tasks, in_flight_max=1, stir=stirred.append)
-            assert persister.admits(GROUP)
+            assert persister.try_admit(GROUP)
             persister.queue(write(1), lambda: None)
             persister.flush()
-            assert not persister.admits(GROUP)
+            assert not persister.try_admit(GROUP)
             await until(lambda: stirred == [GROUP], "the group to be stirred")
 
     async def test_refused_writes_come_again_in_their_old_order_when_there_is_space(self) -> None:
@@ -168,7 +168,7 @@ class TestPersister:
             for turn in range(4):
                 persister.queue(write(turn, payload_bytes=WRITE_BYTES_MAX), partial(done.append, turn))
             persister.flush()
-            assert not persister.admits(GROUP)
+            assert not persister.try_admit(GROUP)
             await until(lambda: len(done) == 4, "all to be durable")
             assert log.writes == 4
 
@@ -193,7 +193,7 @@ class TestReads:
         reads.add(9.0, answer)
         read = reads.begin_round(0.0)
         assert read is not None
-        reads.ready([ReadReady(read=read, index=LogIndex(5))], LogIndex(4))
+        reads.record_read_indexes([ReadReady(read=read, index=LogIndex(5))], LogIndex(4))
         reads.applied(LogIndex(4))
         assert not answer.done()
         reads.applied(LogIndex(6))
@@ -206,7 +206,7 @@ class TestReads:
             reads.add(1.0, answer)
         with pytest.raises(Busy):
             reads.add(1.0, self.future())
-        reads.overdue(1.0)
+        reads.fail_overdue(1.0)
         assert all(isinstance(answer.exception(), Unavailable) for answer in answers)
         reads.add(2.0, self.future())
 
@@ -216,8 +216,8 @@ class TestProposals:
         proposals = Proposals(GROUP, 9)
         future = asyncio.get_running_loop().create_future()
         proposals.add(b"a", 9.0, future)
-        (proposal,) = proposals.hand_over(9)
-        proposals.accepted([Accepted(proposal=proposal.id, index=LogIndex(5), term=Term(2))])
+        (proposal,) = proposals.take_batch(9)
+        proposals.record_accepted([Accepted(proposal=proposal.id, index=LogIndex(5), term=Term(2))])
         proposals.applied([entry(5, 3)], ["another's"])
         assert type(future.exception()) is Unavailable
 
@@ -225,8 +225,8 @@ class TestProposals:
         proposals = Proposals(GROUP, 9)
         accepted, waiting = (asyncio.get_running_loop().create_future() for _ in range(2))
         proposals.add(b"a", 9.0, accepted)
-        (proposal,) = proposals.hand_over(9)
-        proposals.accepted([Accepted(proposal=proposal.id, index=LogIndex(5), term=Term(2))])
+        (proposal,) = proposals.take_batch(9)
+        proposals.record_accepted([Accepted(proposal=proposal.id, index=LogIndex(5), term=Term(2))])
         proposals.add(b"b", 9.0, waiting)
         proposals.close(Unavailable("test.closed", "closed"))
         assert isinstance(accepted.exception(), OutcomeUnknown)
@@ -236,7 +236,7 @@ class TestProposals:
     async def test_the_outcome_is_unknown_when_it_is_closed_before_the_cores_answer_was_seen(self) -> None:
         proposals, handed = Proposals(GROUP, 9), asyncio.get_running_loop().create_future()
         proposals.add(b"a", 9.0, handed)
-        proposals.hand_over(9)
+        proposals.take_batch(9)
         proposals.close(Unavailable("test.closed", "closed"))
         assert isinstance(handed.exception(), OutcomeUnknown)
 
@@ -244,11 +244,11 @@ class TestProposals:
         proposals = Proposals(GROUP, 99)
         self.begin_round(proposals, LogIndex(5))
         proposals.add(b"b", 9.0, asyncio.get_running_loop().create_future())
-        assert not proposals.round_due()
-        proposals.committed(LogIndex(4))
-        assert not proposals.round_due()
-        proposals.committed(LogIndex(5))
-        assert proposals.round_due()
+        assert not proposals.is_round_due()
+        proposals.record_commit(LogIndex(4))
+        assert not proposals.is_round_due()
+        proposals.record_commit(LogIndex(5))
+        assert proposals.is_round_due()
 
     @pytest.mark.parametrize("wishes", [[b"b"] * ROUND_COUNT, [bytes(ROUND_BYTES)]], ids=["many", "large"])
     async def test_a_round_does_not_wait_for_the_one_before_when_it_is_large_enough(self, wishes: list[bytes]) -> None:
@@ -256,24 +256,24 @@ class TestProposals:
         self.begin_round(proposals, LogIndex(5))
         for wish in wishes[1:]:
             proposals.add(wish, 9.0, asyncio.get_running_loop().create_future())
-        assert not proposals.round_due()
+        assert not proposals.is_round_due()
         proposals.add(wishes[0], 9.0, asyncio.get_running_loop().create_future())
-        assert proposals.round_due()
-        proposals.hand_over(99)
-        assert not proposals.round_due()
+        assert proposals.is_round_due()
+        proposals.take_batch(99)
+        assert not proposals.is_round_due()
 
     async def test_a_new_round_may_begin_when_leadership_was_lost_during_one(self) -> None:
         proposals = Proposals(GROUP, 99)
         self.begin_round(proposals, LogIndex(5))
-        proposals.lost_leadership()
+        proposals.fail_appended()
         proposals.add(b"b", 9.0, asyncio.get_running_loop().create_future())
-        assert proposals.round_due()
+        assert proposals.is_round_due()
 
     def begin_round(self, proposals: Proposals, index: LogIndex) -> None:
         """One proposal, accepted at `index`."""
         proposals.add(b"a", 9.0, asyncio.get_running_loop().create_future())
-        (proposal,) = proposals.hand_over(9)
-        proposals.accepted([Accepted(proposal=proposal.id, index=index, term=Term(2))])
+        (proposal,) = proposals.take_batch(9)
+        proposals.record_accepted([Accepted(proposal=proposal.id, index=index, term=Term(2))])
 
 
 class TestPeerLane:
@@ -377,7 +377,7 @@ class TestApplier:
         await until(lambda: applier.applied == 5, "the rest to be applied")
         assert applied == [1, 5]
         applier.close()
-        await applier.closed()
+        await applier.wait_closed()
         await lanes.close()
 
     async def test_batches_gather_when_nobody_waits(self) -> None:
@@ -409,7 +409,7 @@ class TestApplier:
                 Applier, "_on_delay_elapsed", side_effect=AssertionError("it was not to wait for its time")
             ):
                 applier.add([entry(2, 1, b"a=1")], soon=False)
-                applier.hurry()
+                applier.apply_now()
                 await until(lambda: applied == [1, 2], "the second at once")
                 applier.add([entry(index, 1, b"a=1") for index in range(3, 3 + GATHER_ENTRIES)], soon=False)
                 await until(lambda: applied[-1] == 2 + GATHER_ENTRIES, "a full batch at once")
@@ -435,15 +435,15 @@ async def _applying(clock: ManualClock, applied: list[int]) -> AsyncIterator[App
         yield applier
     finally:
         applier.close()
-        await applier.closed()
+        await applier.wait_closed()
         await lanes.close()
 
 
 def test_a_watcher_hears_only_news_when_it_watches() -> None:
     leadership, heard = Leadership(NodeId(1)), list[tuple[NodeId, Term, bool]]()
     unwatch = leadership.watch(lambda *news: heard.append(news))
-    assert leadership.changed(NodeId(1), Term(2))
-    assert not leadership.changed(NodeId(1), Term(2))
+    assert leadership.set_leader(NodeId(1), Term(2))
+    assert not leadership.set_leader(NodeId(1), Term(2))
     unwatch()
-    leadership.changed(NodeId(2), Term(3))
+    leadership.set_leader(NodeId(2), Term(3))
     assert heard == [(0, 0, False), (1, 2, True)]

@@ -149,7 +149,7 @@ async def test_leader_tells_how_much_its_slowest_follower_lacks(tmp_path: Path) 
         await (await cluster.followers())[0].crash()
         for number in range(5):
             await cluster.put("a", str(number))
-        with (await cluster.leader()).host.watched():
+        with (await cluster.leader()).host.register_gauges():
             ((lag, labels),) = FOLLOWER_LAG.readings()
         assert (lag >= 5, labels) == (True, (("group", str(GROUP)),))
         assert not list(FOLLOWER_LAG.readings())

@@ -144,7 +144,7 @@ def test_no_link_is_suspected_until_ticks_resume():
         detector = SilenceDetector(missed.append)
         for _ in range(STEADY_LOOKS):
             detector.heard.add(2)
-            detector.look()
+            detector.poll()
         detector.pulse.is_quiet = True
         task = asyncio.get_running_loop().create_task(detector.run())
         await asyncio.sleep(10)

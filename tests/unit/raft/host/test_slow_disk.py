@@ -30,10 +30,10 @@ class Case:
         for _ in range(looks):
             self.now += 1.0
             for _ in range(writes):
-                self.pace.note(write, self.now)
+                self.pace.record_write(write, self.now)
             for peer in PEERS:
-                self.pace.heard(peer, self.peers, self.now)
-            if self.pace.judge(self.now):
+                self.pace.record_peer_latency(peer, self.peers, self.now)
+            if self.pace.update_status(self.now):
                 self.changes.append(self.pace.slow)
         return self.pace
 
@@ -56,8 +56,8 @@ def test_disk_is_not_slow_when_its_writes_are_short_however_fast_the_peers_are()
 def test_disk_is_not_slow_when_it_had_a_hiccup() -> None:
     case = Case()
     case.run(10, 0.002)
-    case.pace.note(5.0, case.now)
-    case.pace.note(5.0, case.now)
+    case.pace.record_write(5.0, case.now)
+    case.pace.record_write(5.0, case.now)
     assert not case.run(20, 0.002).slow
 
 

@@ -88,7 +88,7 @@ class Bench:
             tasks=self.tasks,
             fail=lambda group, error: self.failures.append(error),
         )
-        transfers.keep_remains()
+        transfers.adopt_partial_downloads()
         return transfers
 
     def another(self, replica: int) -> Replica:

@@ -15,7 +15,7 @@ from dwd.base.errors import Corrupt, DwError
 from dwd.base.ids import ClusterId, GroupId, LogIndex, NodeId, ReplicaId, Stamp, Term
 from dwd.base.units import MIB
 from dwd.net.pki.authority import Authority, create_authority
-from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.pki.peers import Peer
 from dwd.net.rpc.channels import Channels
 from dwd.net.rpc.server import RpcServer
@@ -131,7 +131,7 @@ async def wired(
 
 
 def credential_of(authority: Authority, number: int) -> Credential:
-    made = request_certificate()
+    made = generate_key_and_csr()
     certificate = authority.sign_node(made.request, NodeId(number), clock=SystemClock())
     return Credential(cluster_id=CLUSTER, authority=authority.certificate, certificate=certificate, key=made.key)
 

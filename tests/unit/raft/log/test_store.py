@@ -258,7 +258,7 @@ async def test_log_shrinks_but_keeps_its_newest_entries_when_the_disk_is_low() -
     log = await bench.open(RaftLogOptions())
     await log.write([entries(BUSY, 1, 1)])
     assert bench.memory.used_bytes() > 15 * MIB
-    log.fit(10 * MIB)
+    log.fit_to_free_space(10 * MIB)
     for index in range(2, 24):
         await log.write([entries(BUSY, index, 1, size=MIB // 2)])
         if log.pinning():

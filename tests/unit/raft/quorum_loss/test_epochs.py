@@ -40,13 +40,13 @@ class Home:
             if made.order is not None:
                 await made.commit(made.order)
 
-        made.serve(holds=lambda: self.holding, obey=obey, on_fenced=self.ended.append)
+        made.set_callbacks(holds=lambda: self.holding, obey=obey, on_fenced=self.ended.append)
         return made
 
 
 async def test_same_epoch_is_accepted_without_a_word(tmp_path: Path) -> None:
     home = Home(tmp_path)
-    assert await home.open().judge(PEER, 0) is EpochAction.ACCEPT
+    assert await home.open().check_peer_epoch(PEER, 0) is EpochAction.ACCEPT
     assert not home.path.exists()
 
 
@@ -55,13 +55,13 @@ async def test_older_epoch_is_refused_and_its_sender_is_to_be_told(tmp_path: Pat
     await epochs.prepare(order())
     await epochs.commit(order())
     assert epochs.current == LATER
-    assert await epochs.judge(PEER, 0) is EpochAction.REFUSE_OLD
+    assert await epochs.check_peer_epoch(PEER, 0) is EpochAction.REFUSE_OLD
     assert epochs.current == LATER
 
 
 async def test_node_without_replicas_takes_a_later_epoch_over_and_keeps_it(tmp_path: Path) -> None:
     home = Home(tmp_path, holding=False)
-    assert await home.open().judge(PEER, LATER) is EpochAction.ACCEPT
+    assert await home.open().check_peer_epoch(PEER, LATER) is EpochAction.ACCEPT
     assert home.open().current == LATER
     assert home.ended == []
 
@@ -69,8 +69,8 @@ async def test_node_without_replicas_takes_a_later_epoch_over_and_keeps_it(tmp_p
 async def test_node_with_replicas_is_fenced_by_a_later_epoch_until_it_is_wiped(tmp_path: Path) -> None:
     home = Home(tmp_path)
     epochs = home.open()
-    assert await epochs.judge(PEER, LATER) is EpochAction.REFUSE
-    assert await epochs.judge(PEER, LATER) is EpochAction.REFUSE
+    assert await epochs.check_peer_epoch(PEER, LATER) is EpochAction.REFUSE
+    assert await epochs.check_peer_epoch(PEER, LATER) is EpochAction.REFUSE
     (error,) = home.ended
     assert isinstance(error, SafetyRefused)
     assert str(tmp_path) in error.hint
@@ -86,16 +86,16 @@ async def test_survivor_that_hears_the_new_epoch_first_carries_its_order_out(tmp
     await home.open().prepare(order())
     epochs = home.open()
     assert epochs.order == order()
-    assert await epochs.judge(PEER, LATER) is EpochAction.ACCEPT
-    assert (home.obeyed, home.ended, epochs.current, epochs.done) == (1, [], LATER, order())
-    assert home.open().done == order()
+    assert await epochs.check_peer_epoch(PEER, LATER) is EpochAction.ACCEPT
+    assert (home.obeyed, home.ended, epochs.current, epochs.last_executed_order) == (1, [], LATER, order())
+    assert home.open().last_executed_order == order()
 
 
 async def test_another_order_s_epoch_fences_also_whoever_has_one(tmp_path: Path) -> None:
     home = Home(tmp_path)
     epochs = home.open()
     await epochs.prepare(order())
-    assert await epochs.judge(PEER, LATER + 1) is EpochAction.REFUSE
+    assert await epochs.check_peer_epoch(PEER, LATER + 1) is EpochAction.REFUSE
     assert len(home.ended) == 1
 
 

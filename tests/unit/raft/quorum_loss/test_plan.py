@@ -22,7 +22,7 @@ from dwd.raft.quorum_loss.plan import (
     decode_report,
     encode_order,
     encode_report,
-    heard_of,
+    find_still_running,
     make_plan,
     next_epoch,
 )
@@ -156,7 +156,7 @@ def test_orders_and_reports_come_back_as_they_were_sent() -> None:
     again = decode_order(encode_order(order))
     assert again == order
     assert again.plan.hash == made.hash
-    assert (again.on(NodeId(1)), again.on(NodeId(2))) == ((installation,), ())
+    assert (again.get_installations(NodeId(1)), again.get_installations(NodeId(2))) == ((installation,), ())
     assert decode_report(encode_report(report(1, outgoing=(3,)))) == report(1, outgoing=(3,))
 
 
@@ -176,9 +176,9 @@ def test_every_epoch_is_later_and_two_made_apart_differ() -> None:
 
 def test_a_node_that_somebody_hears_runs_unless_it_is_of_an_older_epoch() -> None:
     reports = (replace(report(1), heard=(NodeId(3), NodeId(2))), report(4, epoch=0))
-    assert heard_of((NodeId(2), NodeId(3), NodeId(4), NodeId(5)), reports) == (2, 3)
-    assert heard_of((NodeId(4),), (replace(report(1, epoch=1), heard=(NodeId(4),)), report(4))) == ()
-    assert heard_of((NodeId(5),), reports) == ()
+    assert find_still_running((NodeId(2), NodeId(3), NodeId(4), NodeId(5)), reports) == (2, 3)
+    assert find_still_running((NodeId(4),), (replace(report(1, epoch=1), heard=(NodeId(4),)), report(4))) == ()
+    assert find_still_running((NodeId(5),), reports) == ()
 
 
 def test_a_report_of_before_it_said_whom_it_hears_is_still_read() -> None:

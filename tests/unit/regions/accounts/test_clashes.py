@@ -117,7 +117,9 @@ async def test_classes_of_either_bucket_stay(world: World) -> None:
     await clash_is_known(world)
     await merge(world.sites[0])
     await world.converge()
-    assert {site.meta.view.classification(BUCKET).possible() for site in world.sites} == {frozenset({"phi", "pci"})}
+    assert {site.meta.view.classification(BUCKET).possible_classes() for site in world.sites} == {
+        frozenset({"phi", "pci"})
+    }
 
 
 @pytest.mark.parametrize("kind", [CLASSIFICATION, "object-lock"])

@@ -17,13 +17,13 @@ from dwd.api.admin.rpc.lifecycle import quota_of
 from dwd.base.errors import PermissionDenied
 from dwd.base.regions import Region, RegionState
 from dwd.base.replication import REPLICATION, Replication, Rule, Strategy, encode_replication
-from dwd.base.versions import is_displaced
+from dwd.base.versions import is_hidden_version
 from dwd.meta.core.control.commands import Holder, Quota, SetQuota
 from dwd.meta.core.control.events.commands import Severity
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.replication.conflict_commands import Keep
 from dwd.objects.bodies import GivenBody
-from dwd.objects.documents import keep_document
+from dwd.objects.documents import store_document
 from dwd.objects.values import ObjectHeaders
 from dwd.regions.replication.anti_entropy import SyncCheck
 from dwd.regions.replication.messages import Acknowledgement, Offered
@@ -187,12 +187,14 @@ async def test_record_counts_as_unsent_when_an_overwrite_arrives_before_it(eu: S
     await asyncio.sleep(5)
     await put(eu, 2)
     await put(eu, 3)  # its vector covers the replacement, which has lost to the write of ap
-    with delayed(lambda one: is_displaced(one.slot.name)):
+    with delayed(lambda one: is_hidden_version(one.slot.name)):
         net.heal(eu, us)
         await asyncio.sleep(8)
         assert (sizes(us, "objects"), sizes(us, "displaced"), sizes(eu, "displaced")) == ([3], [], [LOST])
         assert LOST in sizes(eu, "debts")
-        assert not await us.parts.anti_entropy.prove(us.region, eu.region, SyncCheck(since_unix_ms=us.clock.unix_ms()))
+        assert not await us.parts.anti_entropy.advance_sync_check(
+            us.region, eu.region, SyncCheck(since_unix_ms=us.clock.unix_ms())
+        )
     await asyncio.sleep(SETTLE_SECONDS)
     await settled(*net.sites)
     assert sizes(us, "displaced") == [LOST]
@@ -202,7 +204,7 @@ async def decide_for_partial_region_only(eu: Site, us: Site, net: Nemesis) -> No
     ap = net.sites[2]
     await clash(eu, us, net)
     settings = encode_replication(Replication(rules=(Rule(region="ap", prefix="other/"),)))
-    await keep_document(eu.context, BUCKET, REPLICATION, settings, deadline=eu.soon())
+    await store_document(eu.context, BUCKET, REPLICATION, settings, deadline=eu.soon())
     await asyncio.sleep(3)
     assert sizes(ap, "displaced") == [LOST]
     net.cut(eu, us)
@@ -226,7 +228,9 @@ async def test_proof_with_a_partial_region_holds_when_the_decider_is_lost(eu: Si
     await lose(eu, net)
     for _ in range(2):
         await asyncio.sleep(2)
-        holds = await us.parts.anti_entropy.prove(us.region, ap.region, SyncCheck(since_unix_ms=us.clock.unix_ms()))
+        holds = await us.parts.anti_entropy.advance_sync_check(
+            us.region, ap.region, SyncCheck(since_unix_ms=us.clock.unix_ms())
+        )
     assert (holds, sizes(us, "displaced")) == (True, [LOST])
     (case,) = await open_cases(us)
     await case.keep_both(".lost", deadline=us.soon())
@@ -243,7 +247,7 @@ async def test_proof_with_a_partial_region_holds_despite_a_dead_letter(eu: Site,
     await asyncio.sleep(12)
     assert eu.rows("SELECT parked FROM debts") == [(1,), (1,)]
     for own, other in ((us, ap), (ap, us)):
-        assert await own.parts.anti_entropy.prove(
+        assert await own.parts.anti_entropy.advance_sync_check(
             own.region, other.region, SyncCheck(since_unix_ms=own.clock.unix_ms())
         )
         await asyncio.sleep(1)
@@ -297,7 +301,7 @@ def test_old_disks_keep_a_record_until_they_have_its_replacement(tmp_path: Path,
         await case.keep_one(keep, deadline=us.soon())
         await asyncio.sleep(1)
         settings = encode_replication(Replication(strategy=Strategy.KEEP_ALL))  # it must not decide a second time
-        await keep_document(us.context, BUCKET, REPLICATION, settings, deadline=us.soon())
+        await store_document(us.context, BUCKET, REPLICATION, settings, deadline=us.soon())
         await asyncio.sleep(SETTLE_SECONDS)
         with delayed(lambda one: one.content is not None or keep is Keep.CURRENT):
             restore()
@@ -391,7 +395,7 @@ def test_old_disks_leave_a_record_to_a_region_that_refuses_its_replacement(
 async def test_overruled_winner_stays_when_its_record_is_late(eu: Site, us: Site, net: Nemesis) -> None:
     await clash(eu, us, net)
     (case,) = await open_cases(eu)
-    with delayed(lambda one: is_displaced(one.slot.name) and not one.register.deleted):
+    with delayed(lambda one: is_hidden_version(one.slot.name) and not one.register.deleted):
         await replace(case, automatic=True).keep_one(Keep.LOSER, deadline=eu.soon())
         await asyncio.sleep(2)
         assert (sizes(us, "objects"), sizes(us, "displaced")) == ([LOST], [WON])
@@ -421,7 +425,7 @@ async def test_former_holder_does_not_wait_for_a_replacement_that_lost(eu: Site,
         await case.keep_one(Keep.LOSER, deadline=eu.soon())
         await put(us, 1)
         settings = encode_replication(Replication(regions=("us",)))
-        await keep_document(eu.context, BUCKET, REPLICATION, settings, deadline=eu.soon())
+        await store_document(eu.context, BUCKET, REPLICATION, settings, deadline=eu.soon())
         await asyncio.sleep(6)
     assert (sizes(eu, "debts"), sizes(us, "displaced")) == ([], [LOST])
 

@@ -19,7 +19,7 @@ from dwd.meta.core.control.commands import SetRemote
 from dwd.meta.core.control.rows import KeySource
 from dwd.net.keys.remote_keys import encrypt_remote_keys
 from dwd.objects.access.public import NOTHING_BLOCKED
-from dwd.objects.access.stored_format import BLOCK, POLICY, encode_block
+from dwd.objects.access.stored_format import BLOCK, POLICY, encode_access_block
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.notifications.webhook import SIGNATURE, HttpPoster, Webhook
 from dwd.objects.values import Caller, ObjectHeaders
@@ -190,7 +190,7 @@ async def test_policy_that_names_a_key_binds_the_key_of_its_loser(world: World) 
         {**reading, "Effect": "Deny", "Resource": f"arn:aws:s3:::{BUCKET}/denied"},
     ]
     policy = json.dumps({"Version": "2012-10-17", "Statement": statements}).encode()
-    for kind, document in ((POLICY, policy), (BLOCK, encode_block(NOTHING_BLOCKED))):
+    for kind, document in ((POLICY, policy), (BLOCK, encode_access_block(NOTHING_BLOCKED))):
         await eu.meta.set_bucket_document(BUCKET, kind, document, fenced=True, deadline=soon())
     moved = {one.key: one.new_key for one in (await call(eu, "ListConflictDecisions")).decisions}
     guest = Caller(user="guest", access_key="", admin=False)

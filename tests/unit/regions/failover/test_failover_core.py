@@ -61,36 +61,38 @@ def matrix_of(names: str, deaf: str, now: int = 0) -> Matrix:
 def test_verdicts_follow_who_hears_whom(names: str, deaf: str, partition: str, healths: str, lost: str) -> None:
     matrix = matrix_of(names, deaf)
     regions = matrix.federation.charter.regions
-    assert (matrix.partition(), " ".join(matrix.health(one)[0] for one in regions)) == (partition, healths)
+    assert (matrix.classify_partition(), " ".join(matrix.health(one)[0] for one in regions)) == (partition, healths)
     assert "".join(one.name for one in regions if matrix.is_lost(one, 60)) == lost
     assert not any(matrix.is_lost(one, 61) for one in regions)
-    assert matrix_of(names, deaf, now=FRESH_MS + 1).partition().value == "unknown"
+    assert matrix_of(names, deaf, now=FRESH_MS + 1).classify_partition().value == "unknown"
 
 
 def test_suspicion_comes_later_when_answers_were_irregular() -> None:
     steady, shaky = Detector(expected_seconds=2, since=0), Detector(expected_seconds=2, since=0)
     for second in range(2, 61, 2):
-        steady.heard(second)
+        steady.record_response(second)
         if second % 6 != 2:
-            shaky.heard(second)
+            shaky.record_response(second)
     assert max(steady.phi(65), shaky.phi(67)) < PHI_SUSPECT < min(steady.phi(67), shaky.phi(75))
-    steady.heard(3_600)
+    steady.record_response(3_600)
     assert steady.phi(3_607) > PHI_SUSPECT
 
 
 def test_one_region_an_hour_is_failed_over_unasked_however_many_records_follow() -> None:
-    assert not transitions.may_fence_unasked(charter_of("abc"), 0)
-    charter = transitions.fence(transitions.automate(charter_of("abc"), 60), A_TO_B.record(FailoverKind.AUTOMATIC))
+    assert not transitions.may_auto_fail_over(charter_of("abc"), 0)
+    charter = transitions.fence(
+        transitions.set_auto_failover(charter_of("abc"), 60), A_TO_B.build_record(FailoverKind.AUTOMATIC)
+    )
     for number in range(2 * transitions.RECORDS_MAX):
-        charter = transitions.cancel(charter, A_TO_B.record(FailoverKind.PLANNED, name=str(number)))
+        charter = transitions.cancel(charter, A_TO_B.build_record(FailoverKind.PLANNED, name=str(number)))
     assert len(charter.failovers) == transitions.RECORDS_MAX
-    assert not transitions.may_fence_unasked(charter, transitions.AUTOMATIC_EVERY_MS - 1)
-    assert transitions.may_fence_unasked(charter, transitions.AUTOMATIC_EVERY_MS)
+    assert not transitions.may_auto_fail_over(charter, transitions.AUTOMATIC_EVERY_MS - 1)
+    assert transitions.may_auto_fail_over(charter, transitions.AUTOMATIC_EVERY_MS)
 
 
 def moved(charter: FederationConfig, move: int, ends: list[int], manner: FailoverKind) -> FederationConfig:
-    record = FailoverSpec(source=RegionId(ends[0]), target=RegionId(ends[1])).record(manner, name=f"{ends}")
-    source = charter.numbered(record.source)
+    record = FailoverSpec(source=RegionId(ends[0]), target=RegionId(ends[1])).build_record(manner, name=f"{ends}")
+    source = charter.region_by_number(record.source)
     with suppress(Conflict, NotFound, SafetyRefused):
         return (
             lambda: transitions.begin(charter, record),
@@ -120,5 +122,7 @@ def test_the_invariants_hold_when_moves_come_in_any_order(story: list[tuple[int,
         assert moved(charter, *step) == charter
         assert any(one.takes_writes for one in charter.regions)
         assert len(charter.members()) <= len(before.members())
-        running = [charter.numbered(one.source).state for one in charter.failovers if one.outcome is Outcome.RUNNING]
+        running = [
+            charter.region_by_number(one.source).state for one in charter.failovers if one.outcome is Outcome.RUNNING
+        ]
         assert running in ([], [RegionState.DRAINING])

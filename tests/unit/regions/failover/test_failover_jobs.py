@@ -68,7 +68,7 @@ async def opens(site: Site) -> None:
 
 async def sees(world: World, site: Site, kind: Partition) -> None:
     async def seen() -> bool:
-        return (await site.parts.failover.matrix()).partition() is kind
+        return (await site.parts.failover.read_health_matrix()).classify_partition() is kind
 
     await world.eventually(seen, kind)
 
@@ -153,7 +153,7 @@ async def test_a_fenced_region_opens_only_when_it_has_caught_up_both_ways(three:
     await eu.put("unsent", b"12345")
 
     async def reported() -> bool:
-        risk = (await us.parts.failover.matrix()).risk(eu.region, us.region)
+        risk = (await us.parts.failover.read_health_matrix()).estimate_data_loss(eu.region, us.region)
         return risk is not None and risk.operations > 0
 
     await three.eventually(reported)
@@ -178,7 +178,7 @@ async def test_risk_is_unknown_when_the_last_report_showed_no_lag(three: World) 
     eu, us, _ = three.sites
 
     async def reported() -> bool:
-        risk = (await us.parts.failover.matrix()).risk(eu.region, us.region)
+        risk = (await us.parts.failover.read_health_matrix()).estimate_data_loss(eu.region, us.region)
         return risk is not None and not risk.operations
 
     await three.eventually(reported)
@@ -271,7 +271,7 @@ async def test_a_fenced_region_opens_although_both_sides_made_a_bucket_of_one_na
     two.wires.heal()
     await until(lambda: own(eu).epoch == 2)
     await opens(eu)
-    await until(lambda: charter(us).numbered(eu.region.number).takes_writes)
+    await until(lambda: charter(us).region_by_number(eu.region.number).takes_writes)
     with pytest.raises(SafetyRefused, match="a different bucket named today"):
         await Run(us, "failback", region="eu").plan()
 
@@ -327,7 +327,7 @@ async def leasing(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     await when_cut_off(eu, "refuse-writes")
 
     async def reported() -> bool:
-        return bool((await us.parts.failover.matrix()).lease_ms(eu.region))
+        return bool((await us.parts.failover.read_health_matrix()).lease_ms(eu.region))
 
     await world.eventually(reported)
 
@@ -362,7 +362,7 @@ async def test_a_write_is_not_acknowledged_when_the_lease_ends_under_it(
     eu = three.sites[0]
     monkeypatch.setattr(isolation, "LEASE_MS", 3_600_000)
     await when_cut_off(eu, "refuse-writes")
-    await until(eu.meta.view.outlook)
+    await until(eu.meta.view.region_reports)
 
     async def write() -> None:
         monkeypatch.setattr(isolation, "LEASE_MS", 0)
@@ -386,7 +386,9 @@ async def test_the_rpo_is_corrected_by_what_the_region_took_while_it_was_cut_off
     await until(lambda: own(eu).epoch == 2)
     await eu.parts.sender.work()
     with pytest.raises(Unavailable, match="still counting"):
-        await eu.parts.sender.replicator(us.region, eu.meta.view.bucket(BUCKET)).carry(Slot(key="a", name=NULL_VERSION))
+        await eu.parts.sender.replicator(us.region, eu.meta.view.bucket(BUCKET)).send_version(
+            Slot(key="a", name=NULL_VERSION)
+        )
     eu.workers.resume(AutoFailover.name)
     await opens(eu)
     record = charter(eu).failovers[0]
@@ -415,7 +417,7 @@ async def test_a_dead_letter_does_not_make_later_writes_count_against_a_return(t
     await eu.meta.control(SetQuota(holder=Holder.BUCKET, name=BUCKET, quota=Quota(bytes=50)), deadline=soon())
     await us.put("large", bytes(100))
     await until(lambda: us.rows("SELECT 1 FROM debts WHERE parked"))
-    standing = partial(eu.parts.failover.gate.standing, charter(eu), us.region, eu.region, without_parked=True)
+    standing = partial(eu.parts.failover.gate.fetch_status, charter(eu), us.region, eu.region, without_parked=True)
     mark = (await standing()).mark
     hold_objects(two, "us")
     await us.put("later", b"x")
@@ -438,7 +440,7 @@ async def test_a_region_stays_closed_while_its_changes_are_refused(
     assert own(eu).state is RegionState.FENCED
 
     async def is_explained() -> bool:
-        return "stays closed while us rejects" in str((await us.parts.failover.matrix()).health(own(eu)))
+        return "stays closed while us rejects" in str((await us.parts.failover.read_health_matrix()).health(own(eu)))
 
     await three.eventually(is_explained)
     if waived:

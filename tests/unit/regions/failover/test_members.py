@@ -78,7 +78,7 @@ async def test_a_removed_region_serves_only_its_operators_until_it_secedes(two: 
     await us.put("alone", b"z")
     assert await us.get("k") == b"x"
     with pytest.raises(Conflict, match="another federation"):
-        await eu.parts.paxos.greet(us.region, before, deadline=soon())
+        await eu.parts.paxos.exchange_config(us.region, before, deadline=soon())
 
 
 async def test_a_fenced_region_stays_closed_while_it_lacks_what_it_had_acknowledged(two: World) -> None:
@@ -104,7 +104,10 @@ async def test_a_proof_waits_for_older_writes_and_not_for_younger_ones(two: Worl
     await later()
     await eu.put("k", b"x")
     proofs = (SyncCheck(since_unix_ms=since) for since in (before, CLOCK.unix_ms()))
-    assert [await us.parts.anti_entropy.prove(us.region, eu.region, one) for one in proofs] == [True, False]
+    assert [await us.parts.anti_entropy.advance_sync_check(us.region, eu.region, one) for one in proofs] == [
+        True,
+        False,
+    ]
 
 
 async def test_a_region_is_degraded_after_a_cut_until_the_trees_agree(two: World) -> None:
@@ -165,4 +168,4 @@ async def test_a_new_region_serves_unseeded_only_when_forced(two: World) -> None
     with pytest.raises(SafetyRefused, match="will miss"):
         await Run(us, "seed", serve="now").plan()
     await Run(us, "seed", serve="now").whole(force=True)
-    assert not charter(us).named("us").seeding
+    assert not charter(us).region_by_name("us").seeding

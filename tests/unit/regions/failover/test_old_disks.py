@@ -14,7 +14,7 @@ from dwd.base.errors import Conflict, SafetyRefused, Unavailable
 from dwd.base.failovers import FailoverKind
 from dwd.base.regions import RegionState
 from dwd.base.replication import REPLICATION, Replication, Rule, encode_replication
-from dwd.objects.documents import keep_document
+from dwd.objects.documents import store_document
 from dwd.objects.replication import set_destinations
 from dwd.pb.admin.v1.bucket_regions_pb2 import SetBucketRegionsRequest
 from dwd.regions.failover import planned
@@ -91,7 +91,7 @@ async def test_region_that_leaves_a_bucket_keeps_what_old_disks_lack(eu: Site, u
         with pytest.raises(SafetyRefused, match="may still need the copies in us"):
             await configure(us, regions=["eu"])
         settings = encode_replication(Replication(regions=("eu",)))  # as if eu had been silent
-        await keep_document(us.context, BUCKET, REPLICATION, settings, deadline=us.soon())
+        await store_document(us.context, BUCKET, REPLICATION, settings, deadline=us.soon())
         await asyncio.sleep(4)
         with pytest.raises(Unavailable, match="outdated disks"):
             await us.parts.leaving.plan({"bucket": BUCKET}, force=True)

@@ -27,13 +27,13 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
 
 
 def remove_us(charter: FederationConfig) -> FederationConfig:
-    return with_region(charter, replace(charter.numbered(2), state=RegionState.REMOVED))
+    return with_region(charter, replace(charter.region_by_number(2), state=RegionState.REMOVED))
 
 
 async def test_no_change_is_lost_when_all_regions_propose_at_once(world: World) -> None:
     await asyncio.gather(*(change(site, label(site.region.name)) for site in world.sites))
     last = await change(world.sites[0], lambda charter: charter)
-    assert (last.named("eu").labels, last.revision) == (("ap", "eu", "us"), 4)
+    assert (last.region_by_name("eu").labels, last.revision) == (("ap", "eu", "us"), 4)
 
 
 async def test_majority_decides_and_the_minority_is_told_who_is_missing(world: World) -> None:
@@ -43,7 +43,7 @@ async def test_majority_decides_and_the_minority_is_told_who_is_missing(world: W
         await change(us, label("minority"))
     await change(eu, label("majority"))
     world.wires.heal()
-    assert (await change(us, label("later"))).named("eu").labels == ("later", "majority")
+    assert (await change(us, label("later"))).region_by_name("eu").labels == ("later", "majority")
 
 
 async def test_decision_stands_when_only_its_proposer_heard_of_it(world: World) -> None:
@@ -58,7 +58,7 @@ async def test_decision_stands_when_only_its_proposer_heard_of_it(world: World) 
     await change(eu, label("first"))
     world.wires.cut("eu", "us", "ap")
     later = await change(us, label("second"))
-    assert (later.named("eu").labels, later.revision) == (("first", "second"), 3)
+    assert (later.region_by_name("eu").labels, later.revision) == (("first", "second"), 3)
 
 
 async def test_one_of_two_regions_goes_on_alone_and_the_other_learns_its_fate(tmp_path: Path) -> None:
@@ -71,14 +71,14 @@ async def test_one_of_two_regions_goes_on_alone_and_the_other_learns_its_fate(tm
             await change(eu, remove_us)
         await change(eu, remove_us, without=us.region.number)
         world.wires.heal()
-        await us.parts.gossip.greet_all(before)
+        await us.parts.gossip.gossip_with_all(before)
         with pytest.raises(PermissionDenied, match=r"federation\.removed"):
             await change(us, label("back"))
 
 
 async def test_rotation_of_an_authority_is_told_which_regions_have_not_heard(world: World) -> None:
     world.wires.cut("us", "eu")
-    assert await world.sites[0].parts.gossip.unaware() == ("us",)
+    assert await world.sites[0].parts.gossip.publish_authorities() == ("us",)
 
 
 def test_invitation_admits_one_cluster_under_a_name_that_is_free() -> None:

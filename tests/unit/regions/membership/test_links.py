@@ -15,7 +15,7 @@ from dwd.base.errors import DwError, NotFound, PermissionDenied, Unavailable, Ve
 from dwd.base.ids import ClusterId, NodeId, RegionId
 from dwd.base.regions import Federation, FederationConfig, Region, RegionState
 from dwd.net.pki.authority import Authority, create_authority
-from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.rpc.calls import call
 from dwd.regions.membership.messages import CharterNews, Greeting
 from dwd.regions.membership.ports import A, Ask
@@ -28,7 +28,7 @@ HELLO, OFFER = Greeting(revision=1), Offer(bucket="b", identity=1, versions=())
 
 
 def node_of(authority: Authority) -> Credential:
-    request = request_certificate()
+    request = generate_key_and_csr()
     certificate = authority.sign_node(request.request, NodeId(7), clock=CLOCK)
     return Credential(
         cluster_id=authority.cluster_id, authority=authority.certificate, certificate=certificate, key=request.key
@@ -65,7 +65,7 @@ class Listening:
 
     def change_us(self, **how: Any) -> None:
         self.regions[1] = replace(self.regions[1], **how)
-        self.links.charter_changed()
+        self.links.reload_federation()
 
     async def asked(self, credential: Credential, request: Ask[A], *, meant: int = 0, also: tuple[str, ...] = ()) -> A:
         links = GrpcLinks(listen="", proxies={}, credential=credential, federation=lambda: self.caller, clock=CLOCK)
@@ -153,7 +153,7 @@ async def test_endpoint_at_a_forbidden_address_is_never_dialled(eu: Listening) -
     allowed, eu.address = eu.address, eu.address.replace("127.0.0.1", "0.0.0.0")
     with pytest.raises(Unavailable, match="is not allowed"):
         await eu.asked(node_of(US), HELLO)
-    assert "is not allowed" in await eu.links.knock(eu.address)
+    assert "is not allowed" in await eu.links.probe_listener(eu.address)
     assert (await eu.asked(node_of(US), HELLO, also=(allowed,))).revision == 2
 
 
@@ -162,9 +162,9 @@ async def test_an_endpoint_passes_only_when_it_leads_to_the_own_cluster(
 ) -> None:
     monkeypatch.setattr("dwd.regions.membership.rpc.links.KNOCK_SECONDS", 60)
     us = GrpcLinks(listen="", proxies={}, credential=node_of(US), federation=lambda: None, clock=CLOCK)
-    assert not await eu.links.knock(eu.address)
-    assert await us.knock(eu.address)
-    assert await eu.links.knock("127.0.0.1:1")
+    assert not await eu.links.probe_listener(eu.address)
+    assert await us.probe_listener(eu.address)
+    assert await eu.links.probe_listener("127.0.0.1:1")
 
 
 async def test_only_object_data_may_outlast_its_deadline(eu: Listening, monkeypatch: pytest.MonkeyPatch) -> None:

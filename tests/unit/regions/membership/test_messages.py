@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from importlib import import_module
 
-from dwd.meta.codec import answer_of, plan_of
+from dwd.meta.codec import plan_of, reply_type_of
 from dwd.regions.membership.ports import Ask
 
 
@@ -15,4 +15,4 @@ def test_every_request_and_its_answer_have_exactly_one_message() -> None:
     assert {"Offer", "Ballot"} < {kind.__name__ for kind in kinds}
     for kind in kinds:
         assert plan_of(kind).message.DESCRIPTOR.name == kind.__name__
-        assert plan_of(answer_of(kind)).kind is answer_of(kind)
+        assert plan_of(reply_type_of(kind)).kind is reply_type_of(kind)

@@ -76,11 +76,11 @@ async def test_no_answer_of_a_witness_changes_the_roster(world: World) -> None:
     with pytest.raises(Unavailable, match="only the witness ap"):
         await change(eu, label("x"))
     await ap.parts.paxos.learn(forged, deadline=soon())
-    for asking in (change(eu, label("x")), eu.parts.paxos.greet(ap.region, true, deadline=soon())):
+    for asking in (change(eu, label("x")), eu.parts.paxos.exchange_config(ap.region, true, deadline=soon())):
         with pytest.raises(Unavailable, match="only the witness ap"):
             await asking
     world.wires.heal()
-    assert (await change(eu, label("x"))).named("ap").witness
+    assert (await change(eu, label("x"))).region_by_name("ap").witness
 
 
 async def test_an_older_roster_does_not_return_by_way_of_a_region_that_is_behind(world: World) -> None:

@@ -37,7 +37,7 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
 
 async def offer(world: World, one: Offered, *, sender: int = 1, bucket: str = BUCKET) -> Acknowledgement:
     eu = world.sites[0]
-    request = Offer(bucket=bucket, identity=eu.meta.view.shared_bucket(BUCKET), versions=(one,))
+    request = Offer(bucket=bucket, identity=eu.meta.view.shared_bucket_id(BUCKET), versions=(one,))
     return (await world.sites[sender].parts.links.ask(eu.region, request, deadline=soon())).acknowledgements[0]
 
 

@@ -143,7 +143,9 @@ async def test_a_region_names_the_holders_when_it_is_none_of_them(world: World) 
         for asked in ("GET /k", "PUT /k", "DELETE /k", "GET /k?acl", "POST /k?uploads", "GET ", "GET ?versions"):
             method, target = asked.split(" ")
             refused(await door.call(method, f"/bkt{target}"), 409, "it is stored in eu")
-    request = quorum.AskToCarry(bucket=BUCKET, identity=us.meta.view.shared_bucket(BUCKET), slot=Slot(key="k", name=1))
+    request = quorum.AskToCarry(
+        bucket=BUCKET, identity=us.meta.view.shared_bucket_id(BUCKET), slot=Slot(key="k", name=1)
+    )
     with pytest.raises(Unavailable, match="do not yet agree"):
         await us.parts.links.ask(eu.region, request, deadline=soon())
     wrong: dict[str, Any] = {"regions": ["mars"], "consistency": "firm", "rpo_guard": "slow", "rpo_seconds": 1}

@@ -65,7 +65,7 @@ async def test_watch_feeds_gauges_and_reads_only_what_has_changed(tmp_path: Path
         await watch.work()
         assert watch.by_shard()[SHARD] is scanned
         (size,) = [one for one in instruments() if isinstance(one, Gauge) and one.name == "dwd.geo.lag.size"]
-        with watch.exported():
+        with watch.export_gauges():
             assert size.callbacks()[-1]() == [(3, {"region": "us"})]
 
 
@@ -82,12 +82,12 @@ async def test_two_shards_give_the_tree_of_one_that_holds_all(tmp_path: Path, mo
             holders=lambda _: (GroupId(0), GroupId(1)),
             read_group=lambda group, query, deadline: sites[group].meta.read_group(SHARD, query, deadline=deadline),
         )
-        trees, identity = Trees(both, CLOCK), both.view.shared_bucket(BUCKET)
+        trees, identity = Trees(both, CLOCK), both.view.shared_bucket_id(BUCKET)
         leaves = tuple(node.number for node in await trees.nodes(BUCKET, identity, tuple(range(64))))
         seen: list[Slot] = []
         for more in (True, True, True, False):
             ask = TellSightings(bucket=BUCKET, identity=identity, leaves=leaves, after=seen[-1] if seen else None)
-            page = await trees.sightings(Region(number=US, name="us"), ask)
+            page = await trees.list_entries(Region(number=US, name="us"), ask)
             seen += [one.slot for one in page.sightings]
             assert page.more == more
         assert sorted(slot.key for slot in seen) == list(keys)

@@ -52,7 +52,7 @@ async def leave_us_out(world: World) -> None:
 async def test_only_holders_are_told_the_keys_of_a_bucket(world: World) -> None:
     eu, *outsiders = world.sites
     await leave_us_out(world)
-    which: dict[str, Any] = {"bucket": BUCKET, "identity": eu.meta.view.shared_bucket(BUCKET)}
+    which: dict[str, Any] = {"bucket": BUCKET, "identity": eu.meta.view.shared_bucket_id(BUCKET)}
     version = LendVersion(**which, slot=SLOT, dot=Stamp(1))
     asks: list[Any] = [
         version,

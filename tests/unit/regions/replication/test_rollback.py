@@ -19,7 +19,7 @@ from dwd.meta.core.control.commands import CreateUser, DeleteUser
 from dwd.meta.core.control.replication.accounts import LIVE
 from dwd.meta.core.control.replication.commands import MERGE_BUCKETS_VERSION, Account, AccountKind, MergeAccount
 from dwd.meta.core.control.replication.federation_config import encode_charter
-from dwd.objects.documents import keep_document
+from dwd.objects.documents import store_document
 from dwd.regions.replication.rollback.watermarks import Uptime, Watermark
 from tests.sim.regions.nemesis import Nemesis
 from tests.sim.regions.site import Site
@@ -38,7 +38,7 @@ from tests.support.regions.outdated_disks import (
 @in_two_regions
 async def test_a_deleted_bucket_stays_deleted(eu: Site, us: Site, net: Nemesis) -> None:
     settings = encode_replication(Replication(read_through=True))
-    await keep_document(eu.context, BUCKET, REPLICATION, settings, deadline=eu.soon())
+    await store_document(eu.context, BUCKET, REPLICATION, settings, deadline=eu.soon())
     await put(eu, "erased")
     await asyncio.sleep(2)
     restore = us.back_up()
@@ -207,8 +207,10 @@ async def test_objects_stay_when_their_bucket_was_deleted_where_it_was_empty(eu:
     restore = us.back_up()
     await asyncio.sleep(SETTLE_SECONDS)
     restore()
-    identity = us.meta.view.shared_bucket(BUCKET)
-    notes = edit_notes(us.meta.view.bucket_notes(BUCKET, identity), {LIVE: None}, dot_at(us.stamp, RegionId(3)))
+    identity = us.meta.view.shared_bucket_id(BUCKET)
+    notes = edit_notes(
+        us.meta.view.replicated_bucket_state(BUCKET, identity), {LIVE: None}, dot_at(us.stamp, RegionId(3))
+    )
     deletion = Account(kind=AccountKind.BUCKET, name=BUCKET, identity=identity, notes=notes)
     eu.workers.pause("accounts.settle")
     us.apply(CONTROL_GROUP, MergeAccount(account=deletion))

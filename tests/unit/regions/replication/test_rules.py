@@ -44,8 +44,8 @@ async def test_a_region_gets_what_rules_choose_and_no_copy_goes_stale(
         ]
         refused(await us.call("GET", "/bkt/a/1", b"", QUORUM), 409, "only part")
         refused(await us.call("DELETE", "/bkt?replication"), 409, "only part")
-        standing = await whole.parts.failover.gate.standing(
-            await whole.parts.failover.charter(), whole.region, part.region
+        standing = await whole.parts.failover.gate.fetch_status(
+            await whole.parts.failover.read_config(), whole.region, part.region
         )
         assert standing.stranded == (BUCKET,)
 
@@ -55,7 +55,7 @@ async def test_a_region_gets_what_rules_choose_and_no_copy_goes_stale(
         await world.converge()
         monkeypatch.setattr(shard_config, "TOMBSTONE_MS_MIN", -DAY_MS)
         for site in world.sites:
-            site.parts.sender.control_changed()
+            site.parts.sender.invalidate()
         await until(lambda: not any(site.rows("SELECT 1 FROM entries WHERE deleted") for site in world.sites))
         await world.converge()
         assert [await part.get(key) for key in keys] == [b"untagged", None, b"1", None]

@@ -11,13 +11,13 @@ import pytest
 from dwd.base.errors import Busy, NoSpace, StorageFailed
 from dwd.runtime.descriptors import RESERVED, Reserve
 from dwd.runtime.os_files import OsFiles
-from dwd.runtime.system_errors import translated, translated_sync
+from dwd.runtime.system_errors import translate_os_error, translate_sync_error
 from tests.support.descriptors import no_descriptors_left
 
 
 @pytest.mark.parametrize("number", [errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS, errno.EAGAIN])
 def test_a_shortage_is_busy_and_not_a_fault_of_the_medium(number: int) -> None:
-    error = translated(OSError(number, "x"), "opening a file")
+    error = translate_os_error(OSError(number, "x"), "opening a file")
     assert isinstance(error, Busy)
     assert error.retryable
     assert error.hint
@@ -28,16 +28,16 @@ def test_a_shortage_is_busy_and_not_a_fault_of_the_medium(number: int) -> None:
     ("number", "kind"), [(errno.ENOSPC, NoSpace), (errno.EROFS, StorageFailed), (0, StorageFailed)]
 )
 def test_what_is_no_shortage_stays_what_it_is(number: int, kind: type[StorageFailed]) -> None:
-    assert type(translated(OSError(number, "x"), "writing")) is kind
+    assert type(translate_os_error(OSError(number, "x"), "writing")) is kind
 
 
 def test_a_failed_sync_is_never_a_shortage() -> None:
-    assert type(translated_sync(OSError(errno.ENOMEM, "x"), "syncing")) is StorageFailed
+    assert type(translate_sync_error(OSError(errno.ENOMEM, "x"), "syncing")) is StorageFailed
 
 
 def test_files_are_made_and_directories_synced_from_the_reserve_when_nothing_else_is_left(tmp_path: Path) -> None:
     files = OsFiles()
-    RESERVED.hold(4)
+    RESERVED.resize(4)
     try:
         with no_descriptors_left():
             made = [files.open(tmp_path / str(number), create=True) for number in range(3)]
@@ -54,18 +54,18 @@ def test_files_are_made_and_directories_synced_from_the_reserve_when_nothing_els
         for file in made:
             file.close()
     finally:
-        RESERVED.hold(0)
+        RESERVED.resize(0)
 
 
 def test_the_reserve_fills_again_when_there_are_descriptors() -> None:
     reserve = Reserve()
-    reserve.hold(2)
+    reserve.resize(2)
     with no_descriptors_left():
-        opened = [reserve.spend(lambda: os.open(os.devnull, os.O_RDONLY)) for _ in range(2)]
+        opened = [reserve.call_with_reserve(lambda: os.open(os.devnull, os.O_RDONLY)) for _ in range(2)]
         assert reserve.held == 0
     for descriptor in opened:
         os.close(descriptor)
-    os.close(reserve.spend(lambda: os.open(os.devnull, os.O_RDONLY)))
+    os.close(reserve.call_with_reserve(lambda: os.open(os.devnull, os.O_RDONLY)))
     assert reserve.held == 2
-    reserve.hold(0)
+    reserve.resize(0)
     assert reserve.held == 0

@@ -12,8 +12,8 @@ from dwd.runtime.journal.frames import (
     BATCH_ALIGNMENT,
     BATCH_HEADER_BYTES,
     Frame,
+    decode_fixed_header,
     decode_head,
-    decode_shape,
     encode_batch,
     segment_seed,
 )
@@ -42,7 +42,7 @@ def test_released_segment_decodes() -> None:
     content = (GOLDEN / "segment-v1.bin").read_bytes()
     assert decode_header(content) == HEADER
     seed = segment_seed(JOURNAL, 7)
-    shape = decode_shape(content[4096 : 4096 + BATCH_HEADER_BYTES], offset=4096, seed=seed)
+    shape = decode_fixed_header(content[4096 : 4096 + BATCH_HEADER_BYTES], offset=4096, seed=seed)
     assert shape is not None
     head = decode_head(shape, content[4096:], segment=7, offset=4096, seed=seed)
     assert head is not None
@@ -60,10 +60,10 @@ def test_batches_fill_whole_sectors() -> None:
 def test_batch_is_not_taken_for_one_when_it_lies_elsewhere() -> None:
     content = segment_bytes()[4096:]
     seed = segment_seed(JOURNAL, 7)
-    assert decode_shape(content, offset=4096, seed=seed) is not None
-    assert decode_shape(content, offset=4096 + 512, seed=seed) is None
-    assert decode_shape(content, offset=4096, seed=segment_seed(JOURNAL, 8)) is None
-    assert decode_shape(content, offset=4096, seed=segment_seed(bytes(16), 7)) is None
+    assert decode_fixed_header(content, offset=4096, seed=seed) is not None
+    assert decode_fixed_header(content, offset=4096 + 512, seed=seed) is None
+    assert decode_fixed_header(content, offset=4096, seed=segment_seed(JOURNAL, 8)) is None
+    assert decode_fixed_header(content, offset=4096, seed=segment_seed(bytes(16), 7)) is None
 
 
 def test_header_is_refused_when_damaged_or_newer() -> None:

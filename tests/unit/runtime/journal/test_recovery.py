@@ -11,7 +11,7 @@ from dwd.base.units import KIB, MIB
 from dwd.runtime.journal.appender import Tail
 from dwd.runtime.journal.frames import encode_batch, segment_seed
 from dwd.runtime.journal.reader import JournalReader
-from dwd.runtime.journal.recovery import Damage, DamageKind, cut
+from dwd.runtime.journal.recovery import Damage, DamageKind, truncate_torn_batch
 from dwd.testing.files import MemoryFiles
 from tests.unit.runtime.journal.journals import DIRECTORY, JOURNAL, Policy, appender, events, frame, recover
 
@@ -56,7 +56,7 @@ def test_last_batch_is_torn_when_it_is_bad(offset: int) -> None:
     recovery = recover(files)
     assert numbers(events(recovery)) == [0, 1, DamageKind.TORN]
     assert recovery.torn is not None
-    cut(files, DIRECTORY / "0001", recovery.torn)
+    truncate_torn_batch(files, DIRECTORY / "0001", recovery.torn)
     files.process_crash()
     again = recover(files)
     assert numbers(events(again)) == [0, 1]

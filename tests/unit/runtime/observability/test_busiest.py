@@ -26,7 +26,7 @@ class Gateway:
     def serve(self, buckets: Iterable[str], status: int = 200) -> None:
         for bucket in buckets:
             record = telemetry.AccessRecord(request_id="A1", method="GET", bucket=bucket, status=status)
-            telemetry.finished(record, 0.01, self.clock, log=False)
+            telemetry.record_request(record, 0.01, self.clock, log=False)
 
     def counts(self, outcome: str = "ok") -> dict[str, float]:
         found = {key: value for key, value in self.counter.values().items() if ("outcome", outcome) in key}
@@ -35,7 +35,7 @@ class Gateway:
     def clear(self) -> None:
         for one in metrics.instruments():
             if isinstance(one, metrics.Counter | metrics.Histogram) and "bucket" in one.labels:
-                one.forget("bucket", {str(dict(key).get("bucket")) for key in one.values()})
+                one.remove_series("bucket", {str(dict(key).get("bucket")) for key in one.values()})
 
 
 @pytest.fixture
@@ -62,7 +62,7 @@ def test_busiest_get_their_names_and_no_series_falls_when_100_000_buckets_are_us
         before = now
     assert set(before) == {*busy, OTHER}
     assert before[OTHER] >= 100_000 - NAMED_MAX
-    assert sum(gateway.buckets.knows(f"bomb-9-{number}") for number in range(10_000)) <= CANDIDATES_MAX
+    assert sum(gateway.buckets.is_tracked(f"bomb-9-{number}") for number in range(10_000)) <= CANDIDATES_MAX
 
 
 def test_series_stays_away_until_it_is_stale_when_its_bucket_is_busy_again(gateway: Gateway) -> None:
@@ -96,7 +96,7 @@ def test_worker_tells_no_loss_when_a_series_ends_and_begins_again(monkeypatch: p
     requests, tally = metrics.counter("dwd.test.requests", "requests", labels=("bucket",)), IncrementTracker()
     requests.add(9, bucket="a")
     tally.take()
-    requests.forget("bucket", {"a"})
+    requests.remove_series("bucket", {"a"})
     assert tally.take().counters == []
     requests.add(2, bucket="a")
     assert [gained for *_, gained in tally.take().counters] == [2]

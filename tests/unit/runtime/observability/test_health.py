@@ -17,8 +17,8 @@ def test_both_probes_pass_when_nothing_is_wrong() -> None:
     health.add_live("loop", fine)
     health.add_ready("leader", fine)
     assert health.live().passed
-    assert health.ready().passed
-    assert [result.name for result in health.ready().results] == ["leader", "loop"]
+    assert health.check_readiness().passed
+    assert [result.name for result in health.check_readiness().results] == ["leader", "loop"]
     assert [result.name for result in health.live().results] == ["loop"]
 
 
@@ -27,7 +27,7 @@ def test_node_stays_live_when_only_readiness_fails() -> None:
     health.add_live("loop", fine)
     health.add_ready("leader", lambda: "no leader of group 1 for 3 s")
     assert health.live().passed
-    report = health.ready()
+    report = health.check_readiness()
     assert not report.passed
     assert report.reasons == ("leader: no leader of group 1 for 3 s",)
     assert CheckResult(name="loop", reason="") in report.results
@@ -37,7 +37,7 @@ def test_node_is_not_ready_when_not_live() -> None:
     health = Health()
     health.add_live("journal", lambda: "fdatasync failed")
     assert not health.live().passed
-    assert not health.ready().passed
+    assert not health.check_readiness().passed
 
 
 def test_check_fails_with_its_error_when_it_raises() -> None:
@@ -46,16 +46,16 @@ def test_check_fails_with_its_error_when_it_raises() -> None:
 
     health = Health()
     health.add_ready("devices", broken)
-    assert health.ready().reasons == ("devices: the check itself failed: KeyError: 'device'",)
+    assert health.check_readiness().reasons == ("devices: the check itself failed: KeyError: 'device'",)
 
 
 def test_answer_follows_the_state_when_it_changes() -> None:
     reasons = ["starting"]
     health = Health()
     health.add_ready("started", lambda: reasons[0])
-    assert not health.ready().passed
+    assert not health.check_readiness().passed
     reasons[0] = ""
-    assert health.ready().passed
+    assert health.check_readiness().passed
 
 
 def test_name_is_refused_when_either_probe_has_it() -> None:
@@ -68,8 +68,8 @@ def test_name_is_refused_when_either_probe_has_it() -> None:
 def test_node_has_started_when_only_readiness_fails() -> None:
     health = Health()
     health.add_ready("draining", lambda: "it drains")
-    assert health.started().passed
+    assert health.check_startup().passed
     health.add_started("control", lambda: "no quorum")
     assert health.live().passed
-    assert health.started().reasons == ("control: no quorum",)
-    assert health.ready().reasons == ("control: no quorum", "draining: it drains")
+    assert health.check_startup().reasons == ("control: no quorum",)
+    assert health.check_readiness().reasons == ("control: no quorum", "draining: it drains")

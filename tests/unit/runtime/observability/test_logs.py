@@ -230,9 +230,9 @@ def test_flood_is_cut_short_and_counted_and_hides_no_other_line(source: str, mon
             return
         record = s3.AccessRecord(request_id=str(number), method="GET", status=int(source[-3:]), error="e")
         if source == "S3 500":
-            s3.finished(record, 0.0, clock, log=False)
+            s3.record_request(record, 0.0, clock, log=False)
         else:
-            rest.finished(record, 0.0, clock)
+            rest.record_request(record, 0.0, clock)
 
     for number in range(100):
         request(number)
@@ -251,7 +251,7 @@ def test_lines_that_were_asked_for_have_no_budget(monkeypatch: pytest.MonkeyPatc
     structlog.get_logger("dwd.test").debug("detail")
     structlog.get_logger("dwd.test").info("access", **{logs.UNLIMITED: True})
     assert [logs.UNLIMITED in line for line in written(stream)] == [False, False]
-    assert "probe" in logs.rendered("probe")
+    assert "probe" in logs.render_line("probe")
 
 
 def test_text_form_escapes_events_fields_and_tracebacks() -> None:

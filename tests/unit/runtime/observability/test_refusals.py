@@ -9,7 +9,7 @@ import structlog
 from structlog.testing import capture_logs
 
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.base.validation.fields import Refusal, refused
+from dwd.base.validation.fields import Refusal, field_error
 from dwd.runtime.observability import refusals
 from dwd.runtime.observability.refusals import Refusals
 
@@ -20,7 +20,7 @@ def _with_infos() -> None:
 
 
 def error(rule: str = "length") -> InvalidArgument:
-    return refused("user.name", rule, "1 to 63 characters", Refusal(repeats_as="given"), "my-secret")
+    return field_error("user.name", rule, "1 to 63 characters", Refusal(repeats_as="given"), "my-secret")
 
 
 def counted(door: str, rule: str) -> float:

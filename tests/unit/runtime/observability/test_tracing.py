@@ -11,7 +11,7 @@ from unittest.mock import call, patch
 import pytest
 from opentelemetry.sdk.metrics.export import MetricsData
 
-from dwd.api.s3.telemetry import AccessRecord, exemplar_of
+from dwd.api.s3.telemetry import AccessRecord, finish_trace
 from dwd.base.errors import Unavailable
 from dwd.base.units import GIB, MIB
 from dwd.runtime.observability import sampling, tracing
@@ -42,7 +42,7 @@ class Gateway:
         record.trace, record.bytes_in = sampling.begin_request(self.clock), size
         work()
         self.clock.advance(seconds)
-        return exemplar_of(record, "gateway", seconds, self.clock)
+        return finish_trace(record, "gateway", seconds, self.clock)
 
     def spans(self, number: int = 0) -> list[tuple[str, str, int, int, str]]:
         """Returns name, node, start and end in milliseconds, and error of each span of one trace."""
@@ -125,7 +125,7 @@ def test_spans_of_another_node_lie_within_the_asking_span_whatever_its_clock_say
             assert span is not None
             gateway.clock.advance(4.0)
             for encoded in (served.encode(), b"of a later version", b"[1]", b'["x",1e999,1e999,"",{},[]]'):
-                span.adopt(encoded, node=2)
+                span.attach_remote_spans(encoded, node=2)
         tracing.begin("blocks.fragment")
 
     gateway.serve(forward, seconds=1.0)
@@ -166,7 +166,7 @@ async def test_shared_work_is_in_the_trace_of_each_request_that_waits_for_it(gat
         sampling.end_request(root, "gateway.Put", {}, request_id="1", error="failed", body_bytes=0)
 
     async def write() -> None:
-        with tracing.shared("objects.write_bundle", waiting), tracing.span("blocks.write"):
+        with tracing.record_shared_span("objects.write_bundle", waiting), tracing.span("blocks.write"):
             written.set()
 
     await asyncio.gather(put(), put(), write())
@@ -176,7 +176,7 @@ async def test_shared_work_is_in_the_trace_of_each_request_that_waits_for_it(gat
 
 def test_traces_are_dropped_at_once_when_the_collector_hangs() -> None:
     size = 100_000
-    large = Kept(trace_id="1", began_unix_ns=1, encoded=tracing.took("x", 1).ljust(size))
+    large = Kept(trace_id="1", began_unix_ns=1, encoded=tracing.encode_duration_span("x", 1).ljust(size))
     with collecting() as collector:
         collector.answers.clear()
         sender = Sender(collector.endpoint, node="n1")
@@ -191,7 +191,7 @@ async def test_export_counts_as_sent_only_when_the_collector_rejects_nothing(rej
     with collecting() as collector, patch("dwd.runtime.observability.otlp.sender.EXPORTS") as exports:
         collector.rejected = rejected
         sender = Sender(collector.endpoint, node="n1")
-        sender.send_trace(Kept(trace_id="1", began_unix_ns=1, encoded=tracing.took("x", 1)), {})
+        sender.send_trace(Kept(trace_id="1", began_unix_ns=1, encoded=tracing.encode_duration_span("x", 1)), {})
         sender.send_metrics(MetricsData(resource_metrics=[]))
         await until(lambda: exports.add.call_count == 2)
         sender.close()

@@ -33,7 +33,7 @@ _CACHED_VALUES: Mapping[AnySetting, Callable[[AdminContext], object]] = {
 }
 
 
-async def in_use_here(context: AdminContext, request: pb.SettingsInUseRequest) -> pb.SettingsInUse:
+async def report_local_values(context: AdminContext, request: pb.SettingsInUseRequest) -> pb.SettingsInUse:
     """Reports the values that this node uses. Raises Unavailable without a replica of the control group."""
     meta, query = context.meta, GetSettingsHistory(version_only=True)
     if request.catch_up:
@@ -48,7 +48,7 @@ async def in_use_here(context: AdminContext, request: pb.SettingsInUseRequest) -
     return pb.SettingsInUse(version=history.version, values=values)
 
 
-async def on_nodes(
+async def check_on_nodes(
     context: AdminContext, keys: Sequence[str], stored: Stored, version: int, *, catch_up: bool = False
 ) -> list[pb.SettingOnNode]:
     """Compares the values that each node uses with `stored`. A node-scoped key is checked only on that node."""
@@ -80,18 +80,18 @@ async def on_nodes(
     )
 
 
-async def all_on_nodes(context: AdminContext) -> list[pb.SettingOnNode]:
-    """Runs `on_nodes` for the settings that operators have set. It uses the local replica, so it needs no quorum."""
+async def check_all_on_nodes(context: AdminContext) -> list[pb.SettingOnNode]:
+    """Runs `check_on_nodes` for the settings that operators have set. It uses the local replica, so it needs no quorum."""
     stored, query = context.meta.view.topology(), GetSettingsHistory(version_only=True)
     history = await context.meta.read_nearby(CONTROL_GROUP, query, deadline=context.deadline(CATCH_UP_SECONDS))
     named = {row.name: split_key(row.name) for row in stored.settings}
     keys = [key for key, (name, scope) in named.items() if name in CATALOGUE and not scope.bucket]
-    return await on_nodes(context, keys, stored, history.version)
+    return await check_on_nodes(context, keys, stored, history.version)
 
 
 async def _fetch_in_use(context: AdminContext, node: NodeId, request: pb.SettingsInUseRequest) -> pb.SettingsInUse:
     if node == context.node:
-        return await in_use_here(context, request)
+        return await report_local_values(context, request)
     stub = settings_pb2_grpc.ClusterSettingsStub(context.channels.to(node))
     return await call(stub.TellSettingsInUse, request, seconds=PEER_SECONDS, mutation=False)
 

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from typing import Any
 
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.rpc.cluster_settings.in_use import CURRENT, on_nodes
-from dwd.api.admin.settings.names import require_scope, scope_named, scope_words, setting_named, text_words
+from dwd.api.admin.rpc.cluster_settings.in_use import CURRENT, check_on_nodes
+from dwd.api.admin.settings.names import format_scope, format_stored_value, require_scope, scope_named, setting_named
 from dwd.api.admin.settings.snapshot import read_snapshot
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.ids import stamp_ms
@@ -43,7 +43,7 @@ async def explain(context: AdminContext, request: pb.ExplainSettingRequest) -> p
     scope = scope_named(context, node=request.node, bucket=request.bucket, region=request.region)
     require_scope(setting, scope)
     effective, *overridden = setting.layers(stored, scope)
-    nodes = await on_nodes(context, [setting.key_in(scope)], stored, snapshot.version)
+    nodes = await check_on_nodes(context, [setting.key_in(scope)], stored, snapshot.version)
     reply = pb.SettingExplanation(
         setting=_describe_value(context, setting, scope, effective),
         affects=setting.affects,
@@ -56,7 +56,7 @@ async def explain(context: AdminContext, request: pb.ExplainSettingRequest) -> p
         nodes=nodes,
         tier=tier_name(TIER.of(stored)),
     )
-    if last_change := snapshot.last_moved(setting, scope):
+    if last_change := snapshot.find_last_change(setting, scope):
         reply.since_unix_ms, reply.since_version = stamp_ms(last_change.changed), last_change.version
         reply.since_by, reply.since_reason = last_change.by, last_change.reason
     elif effective.key:
@@ -73,9 +73,9 @@ async def list_versions(context: AdminContext, request: pb.ListSettingVersionsRe
         moves = [
             pb.SettingMove(
                 name=name,
-                scope=scope_words(context, scope),
-                before=text_words(row.key, row.before),
-                after=text_words(row.key, row.after),
+                scope=format_scope(context, scope),
+                before=format_stored_value(row.key, row.before),
+                after=format_stored_value(row.key, row.after),
             )
             for row in rows
             for name, scope in (split_key(row.key),)
@@ -106,5 +106,5 @@ def _list_overrides(context: AdminContext, setting: AnySetting, stored: Texts) -
 
 def _describe_value(context: AdminContext, setting: AnySetting, scope: Scope, layer: Layer[Any]) -> pb.SettingValue:
     return pb.SettingValue(
-        name=setting.name, scope=scope_words(context, scope), value=setting.kind.show(layer.value), source=layer.level
+        name=setting.name, scope=format_scope(context, scope), value=setting.kind.show(layer.value), source=layer.level
     )

@@ -11,9 +11,9 @@ from dwd.api.admin.admin_only import require_admin_for
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.rpc.cluster_settings import queries
-from dwd.api.admin.rpc.cluster_settings.in_use import CURRENT, in_use_here, on_nodes
+from dwd.api.admin.rpc.cluster_settings.in_use import CURRENT, check_on_nodes, report_local_values
 from dwd.api.admin.settings.changes import Plan, apply_plan, make_plan, parse_edit, plan_edits, plan_rollback
-from dwd.api.admin.settings.names import require_scope, scope_named, scope_words, setting_named
+from dwd.api.admin.settings.names import format_scope, require_scope, scope_named, setting_named
 from dwd.api.admin.settings.snapshot import Snapshot
 from dwd.base.errors import InvalidArgument, Unavailable
 from dwd.base.policy import Policy, tier_name
@@ -68,13 +68,13 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
         )
         reply = self._describe(plan)
         keys = [effect.setting.key_in(effect.scope) for effect in plan.proposal.effects()]
-        nodes = await on_nodes(self._context, keys, plan.proposal.after, version, catch_up=True)
+        nodes = await check_on_nodes(self._context, keys, plan.proposal.after, version, catch_up=True)
         reply.version, reply.nodes = version, len(nodes)
         reply.pending.extend(node for node in nodes if node.state != CURRENT)
         return reply
 
     async def TellSettingsInUse(self, request: pb.SettingsInUseRequest, context: Context) -> pb.SettingsInUse:
-        return await in_use_here(self._context, request)
+        return await report_local_values(self._context, request)
 
     def _plan(self, request: pb.SettingsChangeRequest, snapshot: Snapshot) -> Plan:
         if request.HasField("rollback") == bool(request.wishes):
@@ -101,7 +101,7 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
         moves = (
             pb.SettingMove(
                 name=effect.setting.name,
-                scope=scope_words(self._context, effect.scope),
+                scope=format_scope(self._context, effect.scope),
                 before=effect.setting.kind.show(effect.before.value),
                 after=effect.setting.kind.show(effect.after.value),
                 before_source=effect.before.level,
@@ -113,21 +113,21 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
             base_version=plan.version,
             changes=bool(plan.proposal.edits),
             effects=moves,
-            notes=(*plan.notes, *consequences(self._context, plan.proposal)),
+            notes=(*plan.notes, *describe_side_effects(self._context, plan.proposal)),
             dangers=plan.proposal.dangers(),
         )
 
 
-def consequences(context: AdminContext, proposal: Proposal) -> Iterator[str]:
+def describe_side_effects(context: AdminContext, proposal: Proposal) -> Iterator[str]:
     """Yields sentences that describe the side effects of a proposed change."""
     tier = TIER.of(proposal.after)
-    for setting, wanted in proposal.unmoved():
+    for setting, wanted in proposal.find_overridden_defaults():
         show = setting.kind.show
         yield (
             f"{setting.name} remains {show(setting.of(proposal.after))} because it is set explicitly; tier "
             f"{tier_name(tier)} would use {show(wanted.value)}."
         )
-    for setting, why in proposal.silenced():
+    for setting, why in proposal.find_newly_ineffective():
         yield f"{setting.name} is set but will have no effect: {why}."
     if tier is not TIER.of(proposal.before):
         yield from _describe_profile_changes(context, proposal)

@@ -12,7 +12,7 @@ from dwd.api.admin.rpc.middleware.fields import audited_fields
 from dwd.api.plugins.access import EVERYBODY, PREFIX
 from dwd.api.plugins.registry import METHODS
 from dwd.net.middleware.chain import Middleware
-from dwd.net.middleware.current import serving
+from dwd.net.middleware.current import bind_request
 from dwd.net.middleware.request import OF_OBJECTS, Effect, Request
 
 _NAME_A_BUCKET = frozenset({"Admin/CreateBucket", "Admin/DeleteBucket", "Admin/GetBucket", "Keys/SetBucketAtRest"})
@@ -31,12 +31,12 @@ def effect_of(method: str) -> Effect:
     return Effect.INSPECT if method.partition("/")[2].startswith(("Get", "List", "Show")) else Effect.ADMIN
 
 
-def call_of(caller: Request, method: str) -> Request:
+def build_request(caller: Request, method: str) -> Request:
     """Returns the request for a method such as "Admin/CreateUser"."""
-    return caller.next(method, effect_of(method))
+    return caller.create_sibling(method, effect_of(method))
 
 
-def describe(request: Request, message: Message) -> None:
+def populate_request(request: Request, message: Message) -> None:
     """Fills in the request from the message. For a stream, pass the first message."""
     request.message = message
     header: Any = getattr(message, "head", None)
@@ -59,23 +59,23 @@ def describe(request: Request, message: Message) -> None:
         )
 
 
-async def unary(
+async def run_unary(
     middleware: Middleware, request: Request, message: Message, behaviour: Callable[[Any], Awaitable[Any]]
 ) -> Any:
     """Runs a unary method inside the middleware chain. Raises whatever the middleware or the method raises."""
-    describe(request, message)
-    async with middleware.passing(request):
-        with serving(middleware, request):
+    populate_request(request, message)
+    async with middleware.wrap_request(request):
+        with bind_request(middleware, request):
             return await behaviour(message)
 
 
-async def uploading(
+async def run_client_stream(
     middleware: Middleware,
     request: Request,
     messages: AsyncIterator[Message],
     behaviour: Callable[[Any], Awaitable[Any]],
 ) -> Any:
-    """Does what `unary` does, for a method that takes a stream."""
+    """Does what `run_unary` does, for a method that takes a stream."""
     first = await anext(messages, None)
 
     async def replay() -> AsyncIterator[Message]:
@@ -85,20 +85,20 @@ async def uploading(
                 yield message
 
     if first is not None:
-        describe(request, first)
-    async with middleware.passing(request):
-        with serving(middleware, request):
+        populate_request(request, first)
+    async with middleware.wrap_request(request):
+        with bind_request(middleware, request):
             return await behaviour(replay())
 
 
-async def streaming(
+async def run_server_stream(
     middleware: Middleware, request: Request, message: Message, behaviour: Callable[[Any], AsyncGenerator[Any, None]]
 ) -> AsyncGenerator[Any, None]:
-    """Works like `unary` for a method that streams its replies. The request is reported before the first reply."""
-    describe(request, message)
+    """Works like `run_unary` for a method that streams its replies. The request is reported before the first reply."""
+    populate_request(request, message)
     async with aclosing(behaviour(message)) as answers:
-        async with middleware.passing(request):
-            with serving(middleware, request):
+        async with middleware.wrap_request(request):
+            with bind_request(middleware, request):
                 first = await anext(answers, None)
         if first is not None:
             yield first

@@ -21,7 +21,7 @@ from dwd.api.plugins.access import PREFIX, role_name
 from dwd.api.plugins.registry import METHODS, method_descriptor
 from dwd.base.errors import DwError, PermissionDenied
 from dwd.meta.core.control.rows import Role
-from dwd.net.keys.api_tokens import id_in_header
+from dwd.net.keys.api_tokens import parse_bearer_token_id
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect, Interface, Request
 from dwd.net.pki.peers import Peer, PeerKind
@@ -58,7 +58,7 @@ class GrpcInterceptor:
         async def handle_unary(message: Any, context: Any) -> Any:
             if is_forwarded(context):
                 return await behaviour(message, context)
-            run = calls.uploading if takes_stream else calls.unary
+            run = calls.run_client_stream if takes_stream else calls.run_unary
             request = await self._screen_request(method, context)
             return await run(self._middleware, request, message, lambda payload: behaviour(payload, context))
 
@@ -67,7 +67,7 @@ class GrpcInterceptor:
                 source = behaviour(message, context)
             else:
                 request = await self._screen_request(method, context)
-                source = calls.streaming(
+                source = calls.run_server_stream(
                     self._middleware, request, message, lambda payload: behaviour(payload, context)
                 )
             async with aclosing(source):
@@ -85,7 +85,7 @@ class GrpcInterceptor:
         request = self._build_request(method, context, peer)
         try:
             if not is_node:
-                await self._middleware.screen(request)
+                await self._middleware.check_before_auth(request)
             if request.role and error.code == "access.role":
                 await _describe(request, message, context)
         except DwError as screened:
@@ -99,7 +99,7 @@ class GrpcInterceptor:
         request = self._build_request(method, context, peer)
         try:
             if peer.kind is not PeerKind.NODE:
-                await self._middleware.screen(request)
+                await self._middleware.check_before_auth(request)
         except DwError as error:
             self._middleware.refuse(request, error)
             raise
@@ -115,9 +115,13 @@ class GrpcInterceptor:
             headers=headers,
         )
         is_known = method in METHODS
-        request = calls.call_of(request, method.removeprefix(PREFIX)) if is_known else request.next(method, Effect.LOOK)
+        request = (
+            calls.build_request(request, method.removeprefix(PREFIX))
+            if is_known
+            else request.create_sibling(method, Effect.LOOK)
+        )
         if peer is None:
-            request.credential = id_in_header(headers.get("authorization", ""))
+            request.credential = parse_bearer_token_id(headers.get("authorization", ""))
         else:
             identify(request, peer, self._find_role(peer))
         return request
@@ -139,7 +143,7 @@ async def _describe(request: Request, message: Any, context: Any) -> None:
             method = method_descriptor(request.action)
             message = message_factory.GetMessageClass(method.input_type).FromString(message)
         if isinstance(message, Message):
-            calls.describe(request, message)
+            calls.populate_request(request, message)
 
 
 def _parse_peer_host(peer: str) -> str:

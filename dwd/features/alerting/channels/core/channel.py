@@ -73,7 +73,7 @@ class Channel:
     changed_unix_ms: int = 0
     changed_by: str = ""
 
-    def takes(self, severity: Severity, labels: Mapping[str, str]) -> bool:
+    def accepts_alert(self, severity: Severity, labels: Mapping[str, str]) -> bool:
         """Returns whether an alert is routed here. Its labels include "rule" and "severity"."""
         return severity in self.severities and all_match(self.matchers, labels)
 

@@ -56,7 +56,7 @@ def parse_severities(texts: Iterable[str]) -> tuple[Severity, ...]:
     return severities
 
 
-def checked(channel: Channel, secrets: Secrets, *, eu: bool = False) -> Channel:
+def validate_channel(channel: Channel, secrets: Secrets, *, eu: bool = False) -> Channel:
     """Validates the channel, and returns it with a normalized endpoint and networks. Raises InvalidArgument."""
     for rule in NAME:
         if not rule.holds(channel.name):

@@ -15,7 +15,7 @@ from email.utils import parsedate_to_datetime
 from dwd.base.frozen import frozen
 from dwd.base.redaction import REDACTED
 from dwd.features.alerting.channels.core.channel import Secrets
-from dwd.features.alerting.channels.core.message_text import fitted, one_line
+from dwd.features.alerting.channels.core.message_text import fit_text, one_line
 from dwd.features.alerting.channels.core.notification import Delivered, Outcome, Refused, Retry
 
 ANSWER_BYTES_MAX = 32 * 1024
@@ -37,7 +37,7 @@ class Answer:
     retry_after: str = ""
     body: bytes = field(default=b"", repr=False)
 
-    def member(self, name: str) -> object:
+    def json_field(self, name: str) -> object:
         """Returns a member of the JSON object in the body, or None."""
         try:
             document = json.loads(self.body)
@@ -56,7 +56,7 @@ class Request:
     confirms: Callable[[Answer], bool]
 
 
-def encoded(document: object) -> bytes:
+def encode_json(document: object) -> bytes:
     return json.dumps(document, ensure_ascii=False, separators=(",", ":")).encode(errors="replace")
 
 
@@ -73,27 +73,27 @@ def outcome_of(request: Request, answer: Answer, secrets: Secrets, now_unix_ms: 
         return Refused(reason=f"the server returned a redirect ({status})", hint=hint)
     if status // 100 != 4 or status in _TRANSIENT_STATUSES:
         return Retry(reason=f"the server returned {status}", after_seconds=_parse_retry_after(answer, now_unix_ms))
-    detail = quoted(_extract_error_message(answer), secrets)
+    detail = redact_reply(_extract_error_message(answer), secrets)
     return Refused(reason=f"the server returned {status}" + (f": {detail}" if detail else ""), hint=NEW_SECRET)
 
 
-def quoted(text: str, secrets: Secrets) -> str:
+def redact_reply(text: str, secrets: Secrets) -> str:
     """Returns a server's message as one short line, with any echoed secrets redacted."""
     path = secrets.url.partition("://")[2].partition("/")[2]
     pieces = {secrets.key, secrets.url, path, *(segment for segment in re.split(r"[/?&=]", path) if len(segment) >= 6)}
     for piece in sorted(pieces - {""}, key=len, reverse=True):
         text = text.replace(piece, "\0")
-    return fitted(one_line(_TOKEN.sub("\0", text).replace("\0", REDACTED)), QUOTE_BYTES_MAX)
+    return fit_text(one_line(_TOKEN.sub("\0", text).replace("\0", REDACTED)), QUOTE_BYTES_MAX)
 
 
 def _extract_error_message(answer: Answer) -> str:
     """Returns the error message in the response, or an empty string for an HTML page."""
-    error = answer.member("error")
-    errors = answer.member("errors")
+    error = answer.json_field("error")
+    errors = answer.json_field("errors")
     candidates = (
         errors[0] if isinstance(errors, list) and errors else None,
         error.get("message") if isinstance(error, dict) else error,
-        answer.member("message"),
+        answer.json_field("message"),
         None if answer.body.lstrip()[:1] in b"<{[" else answer.body.decode(errors="replace"),
     )
     return next((candidate for candidate in candidates if isinstance(candidate, str)), "")
@@ -101,7 +101,7 @@ def _extract_error_message(answer: Answer) -> str:
 
 def _parse_retry_after(answer: Answer, now_unix_ms: int) -> float:
     """Returns the seconds to wait from Retry-After, a number or a date. Discord sends it in the body."""
-    text = answer.retry_after or str(answer.member("retry_after"))
+    text = answer.retry_after or str(answer.json_field("retry_after"))
     try:
         seconds = float(text)
     except ValueError:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from types import MappingProxyType
 
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.manual import help_command
 from dwd.base.units import counted, format_time
 from dwd.features.alerting.channels.core.notification import Action, AlertLine, Notification
@@ -19,12 +19,12 @@ ELLIPSIS = "…"
 _NO_ESCAPES: Mapping[int, str] = MappingProxyType({})
 
 
-def fitted(text: str, bytes_max: int, escapes: Mapping[int, str] = _NO_ESCAPES) -> str:
+def fit_text(text: str, bytes_max: int, escapes: Mapping[int, str] = _NO_ESCAPES) -> str:
     """Escapes a text, and truncates it at a character boundary to fit in `bytes_max`.
 
     The limit is in UTF-8 bytes, because vendors count characters differently, but never count more than that.
     """
-    text = visible(text[: bytes_max + 1], keep="\n\t")
+    text = escape_invisible(text[: bytes_max + 1], keep="\n\t")
     if len((whole := text.translate(escapes)).encode()) <= bytes_max:
         return whole
     fits, too_long = 0, len(text)
@@ -91,4 +91,4 @@ def _alert_line(alert: AlertLine) -> str:
     labels = "".join(f" {name}={value}" for name, value in sorted(alert.labels.items()))
     since = f" (since {format_time(alert.since_unix_ms)})" if alert.since_unix_ms else ""
     explanation = f": {alert.explanation}" if alert.explanation else ""
-    return fitted(one_line(f"{alert.rule}{labels}{explanation}{since}"), LINE_BYTES_MAX)
+    return fit_text(one_line(f"{alert.rule}{labels}{explanation}{since}"), LINE_BYTES_MAX)

@@ -68,7 +68,7 @@ class Anomaly(SignalCondition):
         return replace(self, z=limit)
 
     def needs(self) -> tuple[Need, ...]:
-        return (self.signal.need(self.span),)
+        return (self.signal.query_over(self.span),)
 
     def judge(self, readings: Readings) -> ConditionResult:
         if readings.silent:  # the past would lack that node's share, while the others carry it now
@@ -87,7 +87,7 @@ class Anomaly(SignalCondition):
                 instances.append(self._make_instance(labels, result))
             else:
                 clear.append(labels)
-        return self.signal.findings(readings, instances, clear, doubts)
+        return self.signal.build_result(readings, instances, clear, doubts)
 
     def _make_instance(self, labels: Labels, result: Score) -> Instance:
         show = self.signal.unit.show

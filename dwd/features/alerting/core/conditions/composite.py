@@ -119,7 +119,7 @@ class Absence:
         return self
 
     def needs(self) -> tuple[Need, ...]:
-        return (self.signal.need(), *self.expected.needs())
+        return (self.signal.query_over(), *self.expected.needs())
 
     def judge(self, readings: Readings) -> ConditionResult:
         present, expected = self.signal.values(readings), self.expected.judge(readings)

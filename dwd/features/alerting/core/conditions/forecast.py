@@ -36,7 +36,7 @@ class Forecast(SignalCondition):
         return replace(self, within_seconds=limit)
 
     def needs(self) -> tuple[Need, ...]:
-        return (self.signal.need(self.span),)
+        return (self.signal.query_over(self.span),)
 
     def judge(self, readings: Readings) -> ConditionResult:
         instances, clear, doubts = [], [], []
@@ -51,7 +51,7 @@ class Forecast(SignalCondition):
                 instances.append(self._make_instance(labels, left, fall, readings.now_unix_ms))
             else:
                 clear.append(labels)
-        return self.signal.findings(readings, instances, clear, doubts)
+        return self.signal.build_result(readings, instances, clear, doubts)
 
     def _make_instance(self, labels: Labels, left: float, fall: float, now_unix_ms: int) -> Instance:
         seconds, show = left / fall, self.signal.unit.show

@@ -22,7 +22,7 @@ class Is(StrEnum):
     BELOW = "<"
     AT_MOST = "<="
 
-    def holds(self, value: float, limit: float) -> bool:
+    def compare(self, value: float, limit: float) -> bool:
         return bool(_OPERATORS[self](value, limit))
 
     @property
@@ -50,13 +50,13 @@ class Threshold(SignalCondition):
 
     def judge(self, readings: Readings) -> ConditionResult:
         values = self.signal.values(readings)
-        beyond = {labels: value for labels, value in values.items() if self.comparison.holds(value, self.bound)}
+        beyond = {labels: value for labels, value in values.items() if self.comparison.compare(value, self.bound)}
         instances = _make_instances(beyond, self.says, self.signal.unit, self.limit)
-        return self.signal.findings(readings, instances, values.keys() - beyond.keys())
+        return self.signal.build_result(readings, instances, values.keys() - beyond.keys())
 
     def __str__(self) -> str:
         if self.signal.unit is Unit.FLAG:
-            return f"{self.signal} is {int(self.comparison.holds(1, self.bound))}"
+            return f"{self.signal} is {int(self.comparison.compare(1, self.bound))}"
         return f"{self.signal} is {self.comparison.words} {self.signal.unit.show(self.bound)}"
 
 
@@ -109,14 +109,14 @@ class Ratio:
         return replace(self, bound=limit)
 
     def needs(self) -> tuple[Need, ...]:
-        return (self.part.need(), self.whole.need())
+        return (self.part.query_over(), self.whole.query_over())
 
     def judge(self, readings: Readings) -> ConditionResult:
         parts, wholes = self.part.values(readings), self.whole.values(readings)
         shares = {key: parts[key] / whole for key, whole in wholes.items() if whole >= self.whole_min and key in parts}
-        beyond = {labels: share for labels, share in shares.items() if self.comparison.holds(share, self.bound)}
+        beyond = {labels: share for labels, share in shares.items() if self.comparison.compare(share, self.bound)}
         instances = _make_instances(beyond, self.says, Unit.SHARE, self.bound)
-        return self.whole.findings(readings, instances, wholes.keys() - beyond.keys())
+        return self.whole.build_result(readings, instances, wholes.keys() - beyond.keys())
 
     def __str__(self) -> str:
         enough = f", which is at least {self.whole.unit.show(self.whole_min)}" if self.whole_min > 1 else ""

@@ -56,7 +56,7 @@ class Tenure:
     ahead_ms: int
     clock: Clock
 
-    def holds(self, head: Head) -> bool:
+    def is_current(self, head: Head) -> bool:
         return head.evaluator == self.token
 
     def steady_ms(self) -> int:
@@ -68,7 +68,7 @@ class Draft:
 
     def __init__(self, stored: EngineState, unix_ms: int, tenure: Tenure | None = None) -> None:
         self.head, self.unix_ms, self.steady_ms = stored.head, unix_ms, stored.steady_ms(unix_ms)
-        if tenure is not None and tenure.holds(stored.head):
+        if tenure is not None and tenure.is_current(stored.head):
             self.steady_ms = tenure.steady_ms()
             if abs(self.steady_ms - unix_ms - self.head.offset_ms) > JUMP_MS:
                 self.head = replace(self.head, offset_ms=self.steady_ms - unix_ms)

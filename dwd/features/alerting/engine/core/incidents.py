@@ -73,7 +73,7 @@ def dispatch(draft: Draft, config: AlertContext) -> Work[None]:
 
 def policy_of(incident: Incident, known: Mapping[str, Policy], member: Alert) -> Policy:
     """Returns the policy that the incident began under, unless that was removed."""
-    ordered = policies.in_order(known)
+    ordered = policies.sort_policies(known)
     return next(
         (policy for policy in ordered if policy.name == incident.group.policy), policies.policy_for(member, ordered)
     )
@@ -99,7 +99,7 @@ def _sync_with_members(draft: Draft, config: AlertContext, incident: Incident, m
 
 def _assign_to_incidents(draft: Draft, config: AlertContext, newcomers: Sequence[Alert]) -> Work[None]:
     """Adds new alerts to incidents. An alert stays ungrouped for as long as it is routed to no channel."""
-    ordered = policies.in_order(draft.policies)
+    ordered = policies.sort_policies(draft.policies)
     unacknowledged: dict[Group, list[Incident]] = {}
     for existing in draft.incidents.values():
         if not existing.acknowledged:
@@ -181,7 +181,9 @@ def _build_message(
     draft: Draft, config: AlertContext, incident: Incident, members: Sequence[Alert], action: Action, by: str = ""
 ) -> Notification:
     rule, key = config.rules[incident.group.rule], incident.dedup_key
-    return outbox.about(members, rule, action, key=key, cluster=config.cluster, unix_ms=draft.unix_ms, by=by)
+    return outbox.build_notification(
+        members, rule, action, key=key, cluster=config.cluster, unix_ms=draft.unix_ms, by=by
+    )
 
 
 def _build_resolution(draft: Draft, config: AlertContext, incident: Incident) -> Notification:

@@ -27,7 +27,7 @@ class Outage:
     """The channels that may have received the trigger."""
 
 
-def begun(rule: Rule, node: str, write_error: str, *, since_unix_ms: int, unix_ms: int) -> Outage:
+def begin_outage(rule: Rule, node: str, write_error: str, *, since_unix_ms: int, unix_ms: int) -> Outage:
     """Returns a new outage. `write_error` is empty unless the node leads the control group and cannot write to it."""
     explanation = (
         f"{node} cannot reach a control group leader: most voters are down or have full disks, or {node} is "
@@ -52,7 +52,7 @@ def begun(rule: Rule, node: str, write_error: str, *, since_unix_ms: int, unix_m
 
 def message(outage: Outage, config: AlertContext, action: Action, unix_ms: int) -> Notification:
     key, alert = outbox.dedup_key(config.cluster_id, QUORUM_RULE), outage.alert
-    notification = outbox.about(
+    notification = outbox.build_notification(
         (alert,), config.rules[QUORUM_RULE], action, key=key, cluster=config.cluster, unix_ms=unix_ms
     )
     return replace(notification, delivery_id=f"{key}-{alert.fired_unix_ms}")
@@ -69,4 +69,4 @@ def end(draft: Draft, config: AlertContext, outage: Outage) -> None:
     fired = replace(outage.alert, number=draft.next_number("alert"))
     lasted_ms = max(0, draft.unix_ms - fired.fired_unix_ms)
     ended = replace(fired, state=State.RESOLVED, resolved_unix_ms=draft.unix_ms, resolved_after_ms=lasted_ms)
-    events.add_state_events(draft, (fired, states.keep(draft, ended)), config.rules)
+    events.add_state_events(draft, (fired, states.store_alert(draft, ended)), config.rules)

@@ -81,7 +81,7 @@ def enqueue(draft: Draft, message: Notification, channels: Iterable[str]) -> Non
         draft.spent_bytes += MESSAGE_BYTES + len(json.dumps((message.text, lines))) + 100 * len(lines)
 
 
-def post(draft: Draft, key: str, report: Notification, channels: Sequence[str]) -> int:
+def enqueue_report(draft: Draft, key: str, report: Notification, channels: Sequence[str]) -> int:
     """Enqueues a report once for each key, and returns for how many channels. Raises InvalidArgument."""
     if len(report.text.encode()) + sum(len(file.content) for file in report.attachments) > REPORT_BYTES_MAX:
         message = f"a report must be at most {REPORT_BYTES_MAX // KIB} KiB"
@@ -174,7 +174,7 @@ def drop(draft: Draft, names: Sequence[str], channel: str, *, by: str) -> list[D
     return chosen
 
 
-def tidy(draft: Draft, channels: Collection[str]) -> None:
+def remove_obsolete(draft: Draft, channels: Collection[str]) -> None:
     """Removes the deliveries of deleted channels, and expired Retry-After pauses."""
     for delivery in [delivery for delivery in draft.deliveries.values() if delivery.channel not in channels]:
         del draft.deliveries[delivery.number]
@@ -247,7 +247,7 @@ def dedup_key(cluster_id: str, rule: str, number: int = 0) -> str:
     return f"dwd-{cluster_id[:8]}-{rule}" + (f"-{number}" if number else "")
 
 
-def about(
+def build_notification(
     alerts: Sequence[Alert], rule: Rule, action: Action, *, key: str, cluster: str, unix_ms: int, by: str = ""
 ) -> Notification:
     """Builds a notification with the first alert's title and command. The dispatcher fills in the delivery ID."""

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import fields, replace
 from difflib import get_close_matches
 
-from dwd.base.choices import spelled_as
+from dwd.base.choices import match_spelling
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.units import DAY_SECONDS
 from dwd.features.alerting.core.rule import Rule
@@ -18,7 +18,7 @@ from dwd.features.alerting.engine.core.values import RuleOverride
 SECONDS_MAX = 7 * DAY_SECONDS
 
 
-def tuned(rule: Rule, tuning: RuleOverride | None) -> Rule:
+def apply_override(rule: Rule, tuning: RuleOverride | None) -> Rule:
     if tuning is None:
         return rule
     return replace(
@@ -29,15 +29,15 @@ def tuned(rule: Rule, tuning: RuleOverride | None) -> Rule:
     )
 
 
-def in_force(shipped: Mapping[str, Rule], tunings: Mapping[str, RuleOverride]) -> dict[str, Rule]:
+def effective_rules(shipped: Mapping[str, Rule], tunings: Mapping[str, RuleOverride]) -> dict[str, Rule]:
     """Returns the enabled rules, with their overrides applied."""
     disabled = {name for name, tuning in tunings.items() if tuning.disabled}
-    return {name: tuned(rule, tunings.get(name)) for name, rule in shipped.items() if name not in disabled}
+    return {name: apply_override(rule, tunings.get(name)) for name, rule in shipped.items() if name not in disabled}
 
 
 def rule_named(shipped: Mapping[str, Rule], name: str) -> Rule:
     """Returns the built-in rule of that name. Raises NotFound."""
-    if (name := spelled_as(name, shipped)) in shipped:
+    if (name := match_spelling(name, shipped)) in shipped:
         return shipped[name]
     close = get_close_matches(name[:64], shipped, n=1)
     hint = f"did you mean {close[0]}?" if close else "see `dwctl alert rules list`"
@@ -57,7 +57,7 @@ def tune(draft: Draft, rule: Rule, change: RuleOverride, *, reset: bool) -> None
     given = {field.name: value for field in fields(change) if (value := getattr(change, field.name)) is not None}
     after = change if reset or before is None else replace(before, **given)
     after = replace(after, disabled=after.disabled or None)
-    result = tuned(rule, after)
+    result = apply_override(rule, after)
     if after == RuleOverride(rule=rule.name, by=change.by):
         draft.tunings.pop(rule.name, None)
         text = "was reset to its defaults"

@@ -25,7 +25,7 @@ REMIND_SECONDS_MIN = 60
 _NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 
 
-def in_order(policies: Mapping[str, Policy]) -> list[Policy]:
+def sort_policies(policies: Mapping[str, Policy]) -> list[Policy]:
     """Returns the policies in matching order. The last one matches every alert."""
     custom = [policies[name] for name in sorted(policies) if name != BUILT_IN.name]
     return [*custom, policies.get(BUILT_IN.name, BUILT_IN)]
@@ -48,7 +48,8 @@ def route(policy: Policy, alert: Alert, channels: Sequence[Channel], waited_ms: 
     return tuple(
         channel.name
         for channel in channels
-        if channel.name != broken and (channel.name in names or (to_all and channel.takes(alert.severity, labels)))
+        if channel.name != broken
+        and (channel.name in names or (to_all and channel.accepts_alert(alert.severity, labels)))
     )
 
 

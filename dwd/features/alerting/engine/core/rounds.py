@@ -9,14 +9,14 @@ from dwd.features.alerting.core.rule_result import RuleResult
 from dwd.features.alerting.engine.core import incidents, outbox, silences, states
 from dwd.features.alerting.engine.core.engine_state import Draft
 from dwd.features.alerting.engine.core.incidents import AlertContext
-from dwd.features.alerting.engine.core.overrides import in_force
+from dwd.features.alerting.engine.core.overrides import effective_rules
 from dwd.features.alerting.engine.core.values import Alert
 
 
 def run_round(draft: Draft, config: AlertContext, results: Sequence[RuleResult]) -> Work[bool]:
     """Applies the results, and returns whether all fit in the draft. If not, repeat at once with the same results."""
-    rules = in_force(config.rules, draft.tunings)
-    outbox.tidy(draft, {channel.name for channel in config.channels})
+    rules = effective_rules(config.rules, draft.tunings)
+    outbox.remove_obsolete(draft, {channel.name for channel in config.channels})
     silences.forget_ended(draft)
     if failed := rules.get(outbox.FAILED_RULE):
         findings = outbox.failed_channels(draft.deliveries.values(), above=failed.threshold or 0)
@@ -27,7 +27,7 @@ def run_round(draft: Draft, config: AlertContext, results: Sequence[RuleResult])
     # Rules that inhibit others go first, so that a round which is cut short sends nothing that they would mute.
     for result in sorted(results, key=lambda result: (not result.rule.inhibits, -result.rule.severity)):
         if result.rule.name in rules:
-            yield from states.follow(draft, result, by_rule.get(result.rule.name, ()))
+            yield from states.update_states(draft, result, by_rule.get(result.rule.name, ()))
     for name in sorted(by_rule.keys() - rules.keys()):
         yield from states.retire(draft, by_rule[name], config.rules)
     yield from incidents.dispatch(draft, config)

@@ -31,7 +31,7 @@ class Muter:
     def __init__(
         self, alerts: Iterable[Alert], silences: Iterable[Silence], rules: Mapping[str, Rule], unix_ms: int
     ) -> None:
-        self._silences = [silence for silence in silences if silence.holds(unix_ms)]
+        self._silences = [silence for silence in silences if silence.is_active(unix_ms)]
         fired: dict[str, list[Alert]] = {}
         for alert in alerts:
             if alert.state is not State.PENDING and alert.rule in rules:

@@ -38,7 +38,7 @@ ALERT_BYTES = 560
 PIECE = 100
 
 
-def follow(draft: Draft, result: RuleResult, own: Sequence[Alert]) -> Work[None]:
+def update_states(draft: Draft, result: RuleResult, own: Sequence[Alert]) -> Work[None]:
     """Updates the states of one rule's alerts from its result. `own` are the rule's existing alerts."""
     rule, holding = result.rule, result.findings.holding
     room = max(ALERTS_PER_RULE_SURE - len(own), min(ALERTS_PER_RULE_MAX - len(own), ALERTS_MAX - len(draft.alerts)))
@@ -59,7 +59,7 @@ def follow(draft: Draft, result: RuleResult, own: Sequence[Alert]) -> Work[None]
         if after is None:
             del draft.alerts[alert.key]
         elif after is not before:
-            keep(draft, after)
+            store_alert(draft, after)
             moved += [after] * (after.state is not alert.state)
         if not count % PIECE:
             yield
@@ -74,7 +74,7 @@ def retire(draft: Draft, own: Iterable[Alert], rules: Mapping[str, Rule]) -> Wor
             if alert.state is State.PENDING:
                 del draft.alerts[alert.key]
             else:
-                yield keep(
+                yield store_alert(
                     draft, replace(_mark_resolved(draft, alert), comment=alert.comment or "the rule is disabled")
                 )
 
@@ -84,8 +84,8 @@ def retire(draft: Draft, own: Iterable[Alert], rules: Mapping[str, Rule]) -> Wor
 def acknowledge(
     draft: Draft, names: Sequence[str], rules: Mapping[str, Rule], *, by: str, comment: str
 ) -> Work[list[Alert]]:
-    """Acknowledges the named alerts that are firing, and returns all named alerts. Raises whatever `named` raises."""
-    chosen, comment = named(draft, names, rules), checked_comment(comment)
+    """Acknowledges the named alerts that are firing, and returns all named alerts. Raises whatever `find_open_alerts` raises."""
+    chosen, comment = find_open_alerts(draft, names, rules), checked_comment(comment)
     changed = (
         replace(
             alert,
@@ -105,8 +105,8 @@ def acknowledge(
 def resolve(
     draft: Draft, names: Sequence[str], rules: Mapping[str, Rule], *, by: str, comment: str
 ) -> Work[list[Alert]]:
-    """Ends alerts by hand, and returns them. Raises as `named` does."""
-    chosen, comment = named(draft, names, rules), checked_comment(comment)
+    """Ends alerts by hand, and returns them. Raises as `find_open_alerts` does."""
+    chosen, comment = find_open_alerts(draft, names, rules), checked_comment(comment)
     changed = (
         replace(_mark_resolved(draft, alert), resolved_by=by, comment=comment or alert.comment) for alert in chosen
     )
@@ -119,7 +119,7 @@ def resolve(
     return ended
 
 
-def named(draft: Draft, names: Sequence[str], rules: Mapping[str, Rule]) -> list[Alert]:
+def find_open_alerts(draft: Draft, names: Sequence[str], rules: Mapping[str, Rule]) -> list[Alert]:
     """Returns the open alerts with these ids, or of these rules. Raises NotFound, Conflict, InvalidArgument."""
     if not 0 < len(names) <= ALERTS_PER_RULE_MAX:
         raise InvalidArgument("alert.ids", "name 1 to 1,000 alerts", hint="see `dwctl alert list`")
@@ -140,7 +140,7 @@ def named(draft: Draft, names: Sequence[str], rules: Mapping[str, Rule]) -> list
     return [chosen[number] for number in sorted(chosen)]
 
 
-def keep(draft: Draft, alert: Alert) -> Alert:
+def store_alert(draft: Draft, alert: Alert) -> Alert:
     """Stores the alert as open, or moves it to the history if it is resolved."""
     draft.spent_bytes += ALERT_BYTES + len(json.dumps((alert.labels, alert.explanation, alert.comment)))
     if alert.state is State.RESOLVED:
@@ -153,7 +153,7 @@ def keep(draft: Draft, alert: Alert) -> Alert:
 
 def _store_all(draft: Draft, alerts: Iterable[Alert]) -> Work[list[Alert]]:
     """Stores the alerts. Raises InvalidArgument if they do not fit in one change."""
-    stored = yield from collect((keep(draft, alert) for alert in alerts), PIECE)
+    stored = yield from collect((store_alert(draft, alert) for alert in alerts), PIECE)
     if draft.is_full(urgent=True):
         raise InvalidArgument("alert.too_many", "too many alerts to change at once", hint="specify fewer alerts, by ID")
     return stored

@@ -169,7 +169,7 @@ class Silence:
     def name(self) -> str:
         return f"s{self.number}" if self.number else ""
 
-    def holds(self, unix_ms: int) -> bool:
+    def is_active(self, unix_ms: int) -> bool:
         return self.starts_unix_ms <= unix_ms < self.ends_unix_ms
 
 

@@ -68,7 +68,7 @@ class Backlog:
         batch.closed = batch.size >= BATCH_BYTES
         return batch
 
-    def lose(self) -> None:
+    def count_lost_event(self) -> None:
         """Counts an event that did not fit."""
         batch = self._open(for_losses=True)
         batch.lost += 1
@@ -148,7 +148,7 @@ class RecorderStatus:
     """The number of events lost since the daemon started."""
 
 
-def unavailable(why: str = "its Raft group is not responding", *, exists: bool = True) -> Unavailable:
+def unavailable_error(why: str = "its Raft group is not responding", *, exists: bool = True) -> Unavailable:
     if not exists:
         return Unavailable(
             "audit.unavailable",

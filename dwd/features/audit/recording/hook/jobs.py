@@ -22,7 +22,7 @@ def record_job_first(middleware: Middleware, request: Request) -> Awaitable[None
     buckets = {bucket for _, bucket, _ in job_accesses(message.kind, message.arguments)}
     if message.kind == "bucket.mirror":
         buckets.add(message.arguments.get("here", ""))
-    parts = [request.part(Effect.LIST, bucket[:64], "") for bucket in buckets if bucket]
+    parts = [request.create_subrequest(Effect.LIST, bucket[:64], "") for bucket in buckets if bucket]
     is_strict = any(demand(part) is Audit.STRICT for part in parts for demand in middleware.demands)
     return middleware.witness.begin(request) if is_strict else None
 

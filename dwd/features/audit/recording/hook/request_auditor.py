@@ -76,7 +76,7 @@ _FAILED_CLOSED = counter(
 
 
 class RequestAuditor:
-    """Implements the middleware's audit hook. `limit` is a quota, `observe` an observer, and `work` ends periods."""
+    """Implements the middleware's audit hook. `require_space` is a quota, `observe` an observer, and `work` ends periods."""
 
     name = "audit.witness"
     idle_seconds = REFUSALS_SECONDS / 4
@@ -97,7 +97,7 @@ class RequestAuditor:
         self._uses: set[tuple[str, str]] = set()
         self._refusals_since = self._uses_since = clock.monotonic()
 
-    def limit(self, request: Request) -> None:
+    def require_space(self, request: Request) -> None:
         """Raises Busy audit.full if the audit log has no space for the request's record."""
         if not self._is_limited(request) or request.canary or not _needs_record(request):
             return
@@ -181,7 +181,7 @@ class RequestAuditor:
         if len(self._uses) >= KEY_USES_MAX:
             self._uses.clear()
         self._uses.add(use)
-        event = event_of(request.next(request.action, request.effect), Outcome.OK, self._clock.unix_ms())
+        event = event_of(request.create_sibling(request.action, request.effect), Outcome.OK, self._clock.unix_ms())
         self._audit.note(replace(event, kind=Kind.KEY_USE, action=f"{request.door}:UseKey"))
 
     def _note_refusal(self, request: Request) -> None:

@@ -9,7 +9,7 @@ from typing import Protocol
 from dwd.base.formats.audit.roots import Root
 from dwd.base.frozen import frozen
 from dwd.features.audit.retention.settings import YEARS_MIN
-from dwd.meta.records import numbered
+from dwd.meta.records import zero_padded_name
 
 CALL_SECONDS = 20.0
 Position = tuple[tuple[str, str], ...]
@@ -59,7 +59,7 @@ class Anchor(Protocol):
 
 def file_stem(root: Root) -> str:
     """Returns the name that `dwd.base.formats.audit.verifier.read_anchor` reads."""
-    return f"{numbered(root.number)}-{root.digest.hex()}"
+    return f"{zero_padded_name(root.number)}-{root.digest.hex()}"
 
 
 def log_name(name: str, restarts: int) -> str:

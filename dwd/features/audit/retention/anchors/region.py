@@ -73,7 +73,7 @@ class RegionAnchor:
         return await self.links.ask(region, request, deadline=self.clock.monotonic() + CALL_SECONDS)
 
 
-def hold_roots_of_others(links: Links, meta: MetaClient, clock: Clock) -> None:
+def serve_anchor_requests(links: Links, meta: MetaClient, clock: Clock) -> None:
     """Lets the other regions use this one as an anchor."""
     records = Records("audit.foreign_root", AnchoredRoot, meta=meta, clock=clock)
 

@@ -67,7 +67,7 @@ class Anchors:
 
     def known(self) -> tuple[Kept[AnchorRow], ...]:
         """Returns the anchors from the local copy of the control state."""
-        return tuple(map(self._reset_if_restarted, self._records.known(self._view)))
+        return tuple(map(self._reset_if_restarted, self._records.read_local(self._view)))
 
     async def add(self, name: str, row: AnchorRow) -> AnchorRow:
         """Adds the anchor once it has accepted a root. Raises InvalidArgument, AlreadyExists, or its own errors."""
@@ -95,7 +95,7 @@ class Anchors:
         if not await self._records.remove(name):
             raise NotFound("audit.no_such_anchor", f"anchor {name} not found", hint="see `dwctl audit status`")
 
-    async def held(self, kept: Kept[AnchorRow]) -> AsyncGenerator[tuple[int, bytes], None]:
+    async def list_anchored_roots(self, kept: Kept[AnchorRow]) -> AsyncGenerator[tuple[int, bytes], None]:
         """Yields as `Anchor.held` does. Raises Corrupt if the anchor has lost the newest root that it took."""
         newest = 0
         async with aclosing(self._opened(kept.name, kept.value).held()) as held:
@@ -105,7 +105,7 @@ class Anchors:
         if newest < kept.value.anchored:
             raise Corrupt("audit.anchor_lost", f"the anchor accepted root {kept.value.anchored} but no longer has it")
 
-    def behind(self) -> list[tuple[float, dict[str, str]]]:
+    def lag_readings(self) -> list[tuple[float, dict[str, str]]]:
         """Returns the readings of ANCHOR_BEHIND, from memory."""
         now, waiting = self._clock.unix_ms(), self._waiting_since_ms if self._reader.leads() else {}
         return [(max(0, now - (since or now)) / 1000, {"anchor": name}) for name, since in waiting.items()]

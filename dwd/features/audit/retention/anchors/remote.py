@@ -45,7 +45,7 @@ class RemoteAnchor:
 
     async def held(self) -> AsyncGenerator[tuple[int, bytes], None]:
         bucket, folder = await self._open()
-        async with aclosing(bucket.keys_ever(folder)) as keys:
+        async with aclosing(bucket.iter_version_keys(folder)) as keys:
             async for key in keys:
                 with suppress(ValueError):  # somebody keeps something else there
                     yield read_anchor(key)

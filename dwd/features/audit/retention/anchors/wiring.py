@@ -54,5 +54,5 @@ def anchors_of(context: FeatureContext) -> Anchors:
 
 
 def workers(context: FeatureContext) -> tuple[Anchors]:
-    context.stack.callback(ANCHOR_BEHIND.watch(anchors_of(context).behind))
+    context.stack.callback(ANCHOR_BEHIND.watch(anchors_of(context).lag_readings))
     return (anchors_of(context),)

@@ -66,7 +66,7 @@ def ecs_event(record: Record, cluster: str) -> dict[str, Any]:
     return event
 
 
-def shortened(record: Record) -> Record:
+def shorten_record(record: Record) -> Record:
     """Returns a minimal substitute for a record that a sink rejects. It keeps the sequence number and hash."""
     event = record.act
     detail = "the sink rejected the full record; see the audit log"

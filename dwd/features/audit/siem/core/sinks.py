@@ -67,7 +67,7 @@ class Sink:
     changed_by: str = ""
     cursor: Cursor = Cursor()
 
-    def takes(self, event: AuditEvent) -> bool:
+    def accepts_event(self, event: AuditEvent) -> bool:
         return not self.security_only or event.kind not in {Kind.READ, Kind.WRITE} or event.outcome is Outcome.REFUSED
 
 
@@ -90,7 +90,7 @@ def parse_kind(text: str) -> SinkKind:
         raise bad_sink("unknown sink kind", f"use one of: {', '.join(SinkKind)}") from None
 
 
-def checked(sink: Sink, secret: str) -> Sink:
+def validate_sink(sink: Sink, secret: str) -> Sink:
     """Validates the sink, and returns it in normalized form. Raises InvalidArgument."""
     for rule in NAME:
         if not rule.holds(sink.name):

@@ -28,7 +28,7 @@ _SEVERITIES = {Outcome.REFUSED: _WARNING, Outcome.FAILED: _NOTICE}
 _SEQUENCE_MAX = 2**31 - 1
 
 
-def frames(sink: Sink, records: Sequence[Record], cluster: str) -> bytes:
+def encode_frames(sink: Sink, records: Sequence[Record], cluster: str) -> bytes:
     messages = (_format_within_limit(sink, record, cluster) for record in records)
     return b"".join(b"%d %s" % (len(message), message) for message in messages)
 

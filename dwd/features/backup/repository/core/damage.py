@@ -8,24 +8,24 @@ _HINT = "recover the file from a copy, or use another backup; run `dwctl backup 
 MISSING = "repository.missing"
 
 
-def missing(path: str) -> Corrupt:
+def make_missing_error(path: str) -> Corrupt:
     """Returns the error for a file that must exist and does not."""
     hint = f"if a prune ran in the meantime, retry; otherwise {_HINT}"
     return Corrupt(MISSING, f"{path} is missing from the repository", hint=hint, file=path)
 
 
-def damaged(path: str, how: str = "was modified, truncated or replaced") -> Corrupt:
+def make_damaged_error(path: str, how: str = "was modified, truncated or replaced") -> Corrupt:
     """Returns the error for a file that is not what was written."""
     return Corrupt("repository.damaged", f"{path} {how}", hint=_HINT, file=path)
 
 
-def unlisted(path: str) -> Corrupt:
+def make_unlisted_error(path: str) -> Corrupt:
     """Returns the error for a file that exists although the target's listing leaves it out."""
     hint = "repair the target before you prune"
     return Corrupt("repository.unlisted", f"{path} exists, but the target does not list it", hint=hint, file=path)
 
 
-def too_new(path: str, found: int) -> VersionRefused:
+def make_too_new_error(path: str, found: int) -> VersionRefused:
     """Returns the error for a file of a format that this release does not know."""
     message = f"{path} has format {found}, which is too new for this release"
     return VersionRefused("repository.newer_format", message, hint="use a newer release of dwd", file=path)

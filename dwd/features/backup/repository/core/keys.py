@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from dwd.base.signatures import is_signed
-from dwd.features.backup.repository.core.damage import damaged, too_new
+from dwd.features.backup.repository.core.damage import make_damaged_error, make_too_new_error
 
 FORMAT = 1
 MAGIC = b"DWDB"
@@ -44,21 +44,21 @@ class RepositoryKey:
         """Returns a keyed digest, which reveals nothing about the bytes without the key."""
         return hmac.digest(self._naming, plain, "sha256")[:20].hex()
 
-    def box(self, plain: bytes, *, context: bytes, salt: bytes) -> bytes:
+    def encrypt(self, plain: bytes, *, context: bytes, salt: bytes) -> bytes:
         return salt + self._cipher(salt).encrypt(_NONCE, plain, context)
 
-    def unbox(self, path: str, box: bytes | memoryview, *, context: bytes) -> bytes:
+    def decrypt(self, path: str, box: bytes | memoryview, *, context: bytes) -> bytes:
         try:
             return self._cipher(bytes(box[:SALT_BYTES])).decrypt(_NONCE, memoryview(box)[SALT_BYTES:], context)
         except InvalidTag:
-            raise damaged(path) from None
+            raise make_damaged_error(path) from None
 
     def seal(self, path: str, plain: bytes, salt: bytes) -> bytes:
-        return HEAD + self.box(zstandard.compress(plain, 1), context=path.encode(), salt=salt)
+        return HEAD + self.encrypt(zstandard.compress(plain, 1), context=path.encode(), salt=salt)
 
     def unseal(self, path: str, stored: bytes) -> bytes:
         # nosemgrep: unbounded-read - the box is authenticated first, so this key made the frame
-        return zstandard.decompress(self.unbox(path, body_of(path, stored), context=path.encode()))
+        return zstandard.decompress(self.decrypt(path, body_of(path, stored), context=path.encode()))
 
     def sign(self, path: str, stored: bytes) -> bytes:
         """Returns the bytes with their signature appended."""
@@ -68,12 +68,12 @@ class RepositoryKey:
         return AESGCM(hmac.digest(self._sealing, salt, "sha256"))
 
 
-def verified(public: bytes, path: str, stored: bytes) -> bytes:
+def verify_signed_file(public: bytes, path: str, stored: bytes) -> bytes:
     """Returns a signed file without its signature. Raises Corrupt, VersionRefused."""
     _ = body_of(path, stored)
     signed, signature = stored[:-SIGNATURE_BYTES], stored[-SIGNATURE_BYTES:]
     if not is_signed(public, signature, path.encode() + b"\0" + signed):
-        raise damaged(path, "is not signed with the repository's key")
+        raise make_damaged_error(path, "is not signed with the repository's key")
     return signed
 
 
@@ -82,7 +82,9 @@ def body_of(path: str, stored: bytes) -> memoryview:
     if stored.startswith(HEAD):
         return memoryview(stored)[len(HEAD) :]
     version = int.from_bytes(stored[len(MAGIC) : len(HEAD)])
-    raise too_new(path, version) if stored.startswith(MAGIC) and version > FORMAT else damaged(path)
+    raise (
+        make_too_new_error(path, version) if stored.startswith(MAGIC) and version > FORMAT else make_damaged_error(path)
+    )
 
 
 def fingerprint_of(public: bytes) -> str:

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 
 from dwd.base.frozen import frozen
 from dwd.base.units import MIB
-from dwd.features.backup.repository.core.damage import damaged
+from dwd.features.backup.repository.core.damage import make_damaged_error
 from dwd.features.backup.repository.core.keys import HEAD, TAG_BYTES, RepositoryKey, body_of
 from dwd.features.backup.repository.core.rows import join_fields, split_fields
 
@@ -40,21 +40,21 @@ def pack_head(key: RepositoryKey, boxes: Mapping[bytes, bytes], salt: bytes) -> 
     """Returns the path and header of a pack that holds these encrypted blobs."""
     table = join_fields(len(box).to_bytes(4) + box[-TAG_BYTES:] + blob for blob, box in boxes.items())
     path = f"packs/{key.name_of(table)}"
-    return path, HEAD + join_fields([key.box(table, context=path.encode(), salt=salt)])
+    return path, HEAD + join_fields([key.encrypt(table, context=path.encode(), salt=salt)])
 
 
 def head_bytes(path: str, start: bytes) -> int:
     """Returns where the first blob begins. Raises Corrupt, VersionRefused."""
     length = int.from_bytes(body_of(path, start)[:4])
     if length > TABLE_BYTES_MAX:
-        raise damaged(path)
+        raise make_damaged_error(path)
     return _TABLE_AT + length
 
 
-def places_in(key: RepositoryKey, path: str, head: bytes) -> list[BlobPlace]:
+def read_pack_table(key: RepositoryKey, path: str, head: bytes) -> list[BlobPlace]:
     """Reads the table of a pack. Raises Corrupt, VersionRefused."""
     offset, places = head_bytes(path, head), []
-    for entry in split_fields(key.unbox(path, head[_TABLE_AT:offset], context=path.encode())):
+    for entry in split_fields(key.decrypt(path, head[_TABLE_AT:offset], context=path.encode())):
         length = int.from_bytes(entry[:4])
         places.append(BlobPlace(blob=entry[4 + TAG_BYTES :], pack=path, offset=offset, length=length))
         offset += length

@@ -28,7 +28,7 @@ def cut_pages(rows: Sequence[Row], page_bytes: int) -> tuple[list[Sequence[Row]]
     return pages, list(rows[start:])
 
 
-def overlaid(rows: Iterable[Row], changes: Iterable[Row]) -> list[Row]:
+def apply_row_changes(rows: Iterable[Row], changes: Iterable[Row]) -> list[Row]:
     """Returns the rows that are left after the changes, in order."""
     return sorted(row for row in dict(chain(rows, changes)).items() if row[1])
 

@@ -78,7 +78,7 @@ def hold_folder(policy: str, hold: int) -> str:
     return f"archive/{policy}/{hold:016x}/"
 
 
-def archived_at(path: str) -> Segment | ControlEntry | None:
+def parse_archive_path(path: str) -> Segment | ControlEntry | None:
     """Returns what a path names, or None if it names no file of the archive."""
     if match := _SEGMENT.fullmatch(path):
         hold, shard, last, watermark, after = (int(digits, 16) for digits in match.groups()[1:])
@@ -109,6 +109,6 @@ def packs_needed(plain: bytes) -> list[str]:
     return plain[12 : 4 + int.from_bytes(plain[:4])].decode().split()
 
 
-def control_before(plain: bytes) -> Stamp:
+def read_control_stamp(plain: bytes) -> Stamp:
     """Returns the stamp of the control state snapshot that a segment references, or 0."""
     return Stamp(int.from_bytes(plain[4:12]))

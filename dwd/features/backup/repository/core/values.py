@@ -30,7 +30,7 @@ class Config:
 
     @property
     def path(self) -> str:
-        return numbered("config", self.generation)
+        return numbered_path("config", self.generation)
 
 
 @frozen
@@ -119,7 +119,7 @@ class Manifest:
 
     @property
     def path(self) -> str:
-        return numbered("manifests", self.number)
+        return numbered_path("manifests", self.number)
 
 
 @frozen
@@ -132,7 +132,7 @@ class Stub:
 
     @property
     def path(self) -> str:
-        return numbered("stubs", self.number)
+        return numbered_path("stubs", self.number)
 
 
 @frozen
@@ -154,12 +154,12 @@ class Gap:
     before: Stamp
 
 
-def numbered(folder: str, number: int) -> str:
+def numbered_path(folder: str, number: int) -> str:
     """Returns the path of a file that is one of a sequence."""
     return f"{folder}/{number:010d}"
 
 
-def number_in(path: str) -> int:
-    """Returns the number in a path that `numbered` made, or 0 for any other path."""
+def parse_path_number(path: str) -> int:
+    """Returns the number in a path that `numbered_path` made, or 0 for any other path."""
     digits = path.partition("/")[2]
     return int(digits) if len(digits) == 10 and digits.isascii() and digits.isdigit() else 0

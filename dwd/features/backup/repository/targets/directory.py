@@ -20,12 +20,12 @@ from typing import BinaryIO, TypeVar
 
 from dwd.base.errors import InvalidArgument, OutcomeUnknown, Unavailable
 from dwd.base.units import MIB
-from dwd.features.backup.repository.core.damage import missing
+from dwd.features.backup.repository.core.damage import make_missing_error
 from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, StoredFile
 from dwd.runtime import portable
 from dwd.runtime.clock import SystemClock
-from dwd.runtime.silence import limit_silence, note_progress
-from dwd.runtime.system_errors import translated
+from dwd.runtime.silence import limit_inactivity, note_progress
+from dwd.runtime.system_errors import translate_os_error
 
 CALL_SECONDS = 120.0
 """The time for a call, or for each STEP_BYTES of it."""
@@ -54,7 +54,7 @@ class DirectoryTarget:
                     left = os.fstat(stream.fileno()).st_size - stream.seek(offset)
                     return _read_in_steps(stream, min(length, left))
             except FileNotFoundError:
-                raise missing(path) from None
+                raise make_missing_error(path) from None
 
         stored = await self._call("reading", path, read)
         self._opened |= path.startswith("config/")
@@ -128,12 +128,12 @@ class DirectoryTarget:
             raise InvalidArgument("repository.bad_path", f"{path[:200]!r} is outside the repository")
         file = self.root / path
         try:
-            async with limit_silence(CALL_SECONDS):
+            async with limit_inactivity(CALL_SECONDS):
                 return await asyncio.to_thread(self._while_mounted, work, file)
         except TimeoutError:
             raise OutcomeUnknown("repository.timeout", f"timed out {doing} {file}", hint="check the mount") from None
         except OSError as error:
-            failure = translated(error, f"{doing} {file}")
+            failure = translate_os_error(error, f"{doing} {file}")
             failure.fields["file"] = path
             raise failure from error
 

@@ -34,13 +34,13 @@ async def open_target(location: str) -> AsyncIterator[Target]:
     if not bucket or ":" in bucket or "@" in bucket:
         hint = "without a cluster, specify /a/directory, or specify s3://bucket/prefix and set AWS_ENDPOINT_URL"
         raise InvalidArgument("repository.bad_location", "invalid repository location", hint=hint)
-    profile, place, authority = await asyncio.to_thread(of_this_host)
+    profile, place, authority = await asyncio.to_thread(read_aws_config)
     clock = SystemClock()
     async with Server(clock=clock, rng=SystemRng(), authority=authority) as server:
         yield S3Target(HttpBucket(server, HostCredentials(clock, profile), place, bucket, MemoryFeatures()), prefix)
 
 
-def of_this_host() -> tuple[str, ServerAddress, ssl.SSLContext | None]:
+def read_aws_config() -> tuple[str, ServerAddress, ssl.SSLContext | None]:
     """Returns the profile, server address and CA context from this machine's AWS configuration."""
     getenv = os.environ.get
     profile = "" if keys_in_environment(os.environ) else getenv("AWS_PROFILE") or DEFAULT_PROFILE

@@ -22,7 +22,7 @@ from dwd.base.errors import (
     Unavailable,
 )
 from dwd.base.units import KIB
-from dwd.features.backup.repository.core.damage import missing
+from dwd.features.backup.repository.core.damage import make_missing_error
 from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, StoredFile
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.ranges import ByteRange
@@ -32,7 +32,7 @@ from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.upload_port import Body
 from dwd.objects.values import Precondition
 from dwd.runtime.files import Buffer
-from dwd.runtime.silence import limit_silence
+from dwd.runtime.silence import limit_inactivity
 
 STALE_SECONDS = 900
 """An older lock file was probably left by a writer that has given up. Ages are measured by the server's clock."""
@@ -130,7 +130,7 @@ class S3Target:
     async def _request(self, path: str) -> AsyncIterator[str]:
         """Yields a path's S3 key. Times out if no progress is made, and adds the path to errors."""
         try:
-            async with limit_silence(CALL_SECONDS):
+            async with limit_inactivity(CALL_SECONDS):
                 yield self._prefix + path
         except TimeoutError:
             raise OutcomeUnknown(
@@ -138,7 +138,7 @@ class S3Target:
             ) from None
         except DwError as error:
             if error.code == "remote.no_such_key":
-                raise missing(path) from None
+                raise make_missing_error(path) from None
             if error.code in _NOT_UNDERSTOOD and not error.retryable:  # as Corrupt, it would condemn a sound file
                 raise Unavailable("repository.bad_answer", error.message, hint=error.hint, file=path) from error
             if error.fields.get("full"):

@@ -9,7 +9,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.base.limits import KEY_BYTES_MAX
-from dwd.base.versions import DISPLACED, DRAFTED, LATEST, NULL_VERSION, UNLOCKED, Versioning, is_displaced
+from dwd.base.versions import DISPLACED, DRAFTED, LATEST, NULL_VERSION, UNLOCKED, Versioning, is_hidden_version
 from dwd.features.backup.core.saved import SavedBlock, SavedVersion, VersionName
 from dwd.features.backup.restore.core.spec import RestoreSpec, VersionChoice
 from dwd.meta.core.control.rows import BucketRow
@@ -33,24 +33,24 @@ class Item:
     """The name after which a scan can resume. Only a key's latest version has it, and comes last."""
 
     @property
-    def left_out(self) -> bool:
+    def is_conflict_record(self) -> bool:
         """Whether it is a conflict record, which means nothing without the federation that made it."""
-        return is_displaced(self.slot.name)
+        return is_hidden_version(self.slot.name)
 
     @property
     def is_restorable(self) -> bool:
-        return not self.left_out and not self.saved.unsaved
+        return not self.is_conflict_record and not self.saved.lacks_data
 
     @property
     def needs_versioning(self) -> bool:
         return self.slot.name != NULL_VERSION or self.content.marker or self.content.lock != UNLOCKED
 
     @property
-    def itself(self) -> SoughtVersion:
+    def version_lookup(self) -> SoughtVersion:
         return SoughtVersion(slot=self.slot, modified=self.content.modified)
 
     @property
-    def latest(self) -> SoughtVersion:
+    def latest_lookup(self) -> SoughtVersion:
         return SoughtVersion(slot=Slot(key=self.slot.key, name=LATEST))
 
     @property
@@ -76,7 +76,7 @@ class Chooser:
         """Consumes one version, and yields the items whose selection is now decided."""
         name, which = saved.name, self._spec.versions
         if which is VersionChoice.CONFLICTS:
-            if is_displaced(name.version):
+            if is_hidden_version(name.version):
                 key = f"{self._spec.key_for(name.key)}.conflict-{name.version - DISPLACED:016x}"
                 content = replace(saved.content, modified=Stamp(name.version - DISPLACED))
                 yield replace(self._item(saved, name), slot=Slot(key=key, name=NULL_VERSION), content=content)
@@ -85,7 +85,7 @@ class Chooser:
             yield from self.finish()
         older: SavedVersion | None = saved
         newer = self._newest is None or saved.content.modified > self._newest.content.modified
-        if newer and not is_displaced(name.version):
+        if newer and not is_hidden_version(name.version):
             older, self._newest = self._newest, saved
         if older and which is VersionChoice.ALL:
             yield self._item(older)
@@ -140,7 +140,7 @@ def look_alike(one: Content, other: Content) -> bool:
     return left == right
 
 
-def laid_out(saved: SavedVersion) -> Iterator[tuple[int, int, SavedBlock]]:
+def iter_block_offsets(saved: SavedVersion) -> Iterator[tuple[int, int, SavedBlock]]:
     """Yields (offset in the object, part index, block) for each block."""
     sizes, offset, part, end = saved.content.list_sizes, 0, -1, 0
     for block in saved.blocks:

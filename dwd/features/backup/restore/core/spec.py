@@ -58,7 +58,7 @@ class RestoreSpec:
     def is_of_latest(self) -> bool:
         return self.at is None and not self.backup
 
-    def is_like(self, other: RestoreSpec) -> bool:
+    def is_same_restore(self, other: RestoreSpec) -> bool:
         """Returns whether both restore the same state to the same destination."""
         return all(
             getattr(self, name) == getattr(other, name)

@@ -11,7 +11,7 @@ from typing import Any
 
 import grpc
 
-from dwd.api.plugins.access import ADMINS, denied
+from dwd.api.plugins.access import ADMINS, make_role_error
 from dwd.base import subjects
 from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.crypto_policy import AGE_DAYS_MAX, ALGORITHMS, TLS_VERSION_MIN
@@ -26,7 +26,7 @@ from dwd.features.compliance.classification.core.changes import (
     check_hold_name,
     check_reason,
     check_retention,
-    differences,
+    describe_additions,
 )
 from dwd.features.compliance.classification.crypto import KeyAges, libraries
 from dwd.features.compliance.classification.disposal.certificates import Certificate, Certificates, Statement
@@ -35,9 +35,9 @@ from dwd.features.context import FeatureContext
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.events import record
 from dwd.net.http.tls import server_context
-from dwd.net.keys.fips import OpenSsl, failed_answers
+from dwd.net.keys.fips import OpenSsl, run_known_answer_tests
 from dwd.net.rpc.guard import peer_of
-from dwd.objects.context import converted
+from dwd.objects.context import collect_yielding
 from dwd.pb.admin.v1 import classes_pb2 as pb
 from dwd.pb.admin.v1 import classes_pb2_grpc
 
@@ -53,10 +53,10 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
 
     async def ListClasses(self, request: pb.ListClassesRequest, context: Context) -> pb.ListClassesReply:
         classifier, view = self._classifier(), self._context.meta.view
-        classified = await classifier.classified(request.bucket)
-        cluster = bucket_classes("", UNCLASSIFIED if request.bucket else await classifier.for_all_buckets())
+        classified = await classifier.read_classifications(request.bucket)
+        cluster = bucket_classes("", UNCLASSIFIED if request.bucket else await classifier.read_cluster_rules())
         reply = pb.ListClassesReply(retentions=cluster.retentions, holds=cluster.holds)
-        for entry, row in await converted(
+        for entry, row in await collect_yielding(
             (bucket_classes(*entry), view.bucket(entry[0])) for entry in classified.items()
         ):
             (reply.buckets if row else reply.deleted_buckets).append(entry)
@@ -129,7 +129,7 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
     async def _classify(self, classifier: Classifier, request: pb.ClassifyRequest, context: Context) -> list[Change]:
         if request.lower:
             if (role := self._context.role_of(peer_of(context))) not in ADMINS:
-                raise denied(role, "cannot lower a data class", ADMINS)
+                raise make_role_error(role, "cannot lower a data class", ADMINS)
             check_reason(request.reason)
         named = request.label.data_class
         data_class = None if named == NO_CLASS else parse_class(named)
@@ -154,14 +154,17 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
             placed_unix_ms=self._context.clock.unix_ms(),
             reason=check_reason(request.reason),
         )
-        return await classifier.place(request.bucket, hold)
+        return await classifier.place_hold(request.bucket, hold)
 
     async def _report_changes(
         self, changes: Sequence[Change], reason: str, context: Context, *, protects: bool = True
     ) -> pb.ClassChanges:
         """Records an event for each bucket that changed."""
         for change in (change for change in changes if change.before != change.after):
-            gains, losses = differences(change.before, change.after), differences(change.after, change.before)
+            gains, losses = (
+                describe_additions(change.before, change.after),
+                describe_additions(change.after, change.before),
+            )
             what = " and ".join(filter(None, (gains and f"gained {gains}", losses and f"lost {losses}")))
             event = RecordEvent(
                 kind="class.changed",
@@ -182,7 +185,7 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
         view = self._context.meta.view
         if (federation := view.federation()) is None:
             return []
-        replications = [view.replication(change.bucket) for change in changes if change.after.keeps]
+        replications = [view.replication(change.bucket) for change in changes if change.after.has_retention_or_hold]
         names = [peer.name for peer in federation.peers() if any(rule.holds(peer) for rule in replications)]
         warning = (
             f"the data can still be deleted in {first_few(names)} until this change is replicated there, and "
@@ -218,7 +221,7 @@ def _describe_process_crypto() -> pb.CryptoStanding:
     provider = OpenSsl().provider()
     return pb.CryptoStanding(
         fips_provider=f"{provider.name} {provider.version}" if provider else "",
-        failed_answers=failed_answers(),
+        failed_answers=run_known_answer_tests(),
         tls_version_min=TLS_VERSION_MIN,
         tls_suites=[cipher["name"] for cipher in server_context().get_ciphers()],
         libraries=[

@@ -8,11 +8,11 @@ from dataclasses import replace
 
 from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.errors import InvalidArgument, SafetyRefused
-from dwd.base.formats.classification import REGULATED, Classification, DataClass, Hold, Label, Retention, lowers
+from dwd.base.formats.classification import REGULATED, Classification, DataClass, Hold, Label, Retention, is_downgrade
 from dwd.base.frozen import frozen
-from dwd.base.remarks import kept_remark
+from dwd.base.remarks import sanitize_remark
 from dwd.base.units import DAY_SECONDS, format_period
-from dwd.meta.core.control.protections.entries import united
+from dwd.meta.core.control.protections.entries import merge_classifications
 from dwd.objects.core.names import KEY
 
 LABELS_MAX = 100
@@ -42,7 +42,7 @@ class Selector:
         return (label.prefix, label.tag) == (self.prefix, self.tag)
 
 
-def labelled(old: Classification, at: Selector, data_class: DataClass | None, *, lower: bool) -> Classification:
+def apply_label(old: Classification, at: Selector, data_class: DataClass | None, *, lower: bool) -> Classification:
     """Replaces the selector's classes with `data_class`, or removes them if it is None.
 
     PHI and PCI accumulate unless `lower` is set. Raises InvalidArgument classification.too_many, and SafetyRefused
@@ -56,31 +56,33 @@ def labelled(old: Classification, at: Selector, data_class: DataClass | None, *,
         message = f"a bucket can have at most {LABELS_MAX} labels"
         raise InvalidArgument("classification.too_many", message, hint="classify by tag, or by a shorter prefix")
     new, tags = replace(old, labels=labels), dict([at.tag] if at.tag else [])
-    before, after = old.of(at.prefix, tags), new.of(at.prefix, tags)
+    before, after = old.classes_of(at.prefix, tags), new.classes_of(at.prefix, tags)
     if hold := old.hold_on(before - after):
         raise SafetyRefused(
             "classification.held",
             f"these objects would lose the class {hold.data_class}, which is under legal hold {hold.name}",
             hint=f"run `dwctl compliance hold release {hold.name}` first",
         )
-    if not lower and (lowers(before, after) or old.kept_until(before, 0) > old.kept_until(after, 0)):
+    if not lower and (is_downgrade(before, after) or old.kept_until(before, 0) > old.kept_until(after, 0)):
         raise SafetyRefused(
             "classification.lowering",
             f"these objects would lose the class {' and '.join(sorted(before - after))} and its protections",
             hint="as an admin, pass --lower and --reason",
         )
-    present = new.possible()
+    present = new.possible_classes()
     return replace(new, retentions=tuple(rule for rule in old.retentions if rule.data_class in present))
 
 
-def inheriting(old: Classification, new: Classification, others: Iterable[Classification]) -> Classification:
+def inherit_cluster_rules(old: Classification, new: Classification, others: Iterable[Classification]) -> Classification:
     """Applies the cluster-wide retentions and holds in `others` to the classes that the bucket has gained."""
-    gained = new.possible() - old.possible()
+    gained = new.possible_classes() - old.possible_classes()
     for source in others:
         for retention in source.retentions:
             if retention.everywhere and retention.data_class in gained:
                 new = (
-                    with_retention(new, retention) if retention.seconds > new.seconds_of(retention.data_class) else new
+                    with_retention(new, retention)
+                    if retention.seconds > new.retention_seconds(retention.data_class)
+                    else new
                 )
         for hold in source.holds:
             new = with_hold(new, hold) if hold.everywhere and hold.data_class in gained else new
@@ -94,7 +96,7 @@ def with_retention(old: Classification, retention: Retention) -> Classification:
 
 
 def shortens(old: Classification, retention: Retention) -> bool:
-    return retention.seconds < old.seconds_of(retention.data_class)
+    return retention.seconds < old.retention_seconds(retention.data_class)
 
 
 def with_hold(old: Classification, hold: Hold) -> Classification:
@@ -112,21 +114,23 @@ def without_hold(old: Classification, name: str) -> Classification:
     return replace(old, holds=tuple(hold for hold in old.holds if hold.name != name))
 
 
-def adopting(cluster: Classification, buckets: Collection[Classification]) -> Classification:
+def merge_cluster_rules(cluster: Classification, buckets: Collection[Classification]) -> Classification:
     """Adds cluster-wide rules stored only in buckets to the cluster's record, which exists from version 19."""
-    retentions = (rule for bucket in buckets for rule in bucket.retentions if not cluster.seconds_of(rule.data_class))
+    retentions = (
+        rule for bucket in buckets for rule in bucket.retentions if not cluster.retention_seconds(rule.data_class)
+    )
     known = {(rule.name, rule.data_class) for rule in cluster.holds}
     holds = (rule for bucket in buckets for rule in bucket.holds if (rule.name, rule.data_class) not in known)
     adopted = Classification(
         retentions=tuple(rule for rule in retentions if rule.everywhere),
         holds=tuple(rule for rule in holds if rule.everywhere),
     )
-    return united(cluster, adopted)
+    return merge_classifications(cluster, adopted)
 
 
 def check_reason(reason: str) -> str:
     """Validates a reason and returns its stored form. Raises InvalidArgument classification.reason."""
-    return kept_remark(reason, "classification.reason", required=True).strip()
+    return sanitize_remark(reason, "classification.reason", required=True).strip()
 
 
 def check_hold_name(name: str) -> str:
@@ -145,9 +149,9 @@ def check_retention(seconds: int) -> int:
     return seconds
 
 
-def differences(old: Classification, new: Classification) -> str:
+def describe_additions(old: Classification, new: Classification) -> str:
     """Describes the labels, retentions and holds that `new` adds to `old`."""
-    added = [rule.words for rule in new.labels if rule not in old.labels]
+    added = [rule.description for rule in new.labels if rule not in old.labels]
     added += [
         f"retention of {rule.data_class} for {format_period(rule.seconds)}"
         for rule in new.retentions

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.formats.classification import Classes, Classification, DataClass, lowers, parse_class, strictest
+from dwd.base.formats.classification import Classes, Classification, DataClass, is_downgrade, parse_class, strictest
 from dwd.base.frozen import frozen
 from dwd.features.compliance.classification.core.changes import Selector, check_reason
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
@@ -24,8 +24,8 @@ class Disposal:
     reason: str
 
     @property
-    def words(self) -> str:
-        return f"{f'{self.data_class} data' if self.data_class else 'all data'} in {self.place.place}"
+    def description(self) -> str:
+        return f"{f'{self.data_class} data' if self.data_class else 'all data'} in {self.place.description}"
 
     def covers(self, classification: Classification, row: ObjectRow | UploadRow) -> bool:
         """Returns whether the object's strictest class is selected. So PHI is never deleted as internal data."""
@@ -33,11 +33,13 @@ class Disposal:
             return True
         return self.data_class in strictest(_classes(classification, row))
 
-    def takes_along(self, classification: Classification, older: ObjectRow) -> bool:
+    def includes_older(self, classification: Classification, older: ObjectRow) -> bool:
         """Returns whether a version is deleted with a later one: it must have no other class that is as strict."""
-        return self.data_class is None or not lowers(_classes(classification, older), frozenset({self.data_class}))
+        return self.data_class is None or not is_downgrade(
+            _classes(classification, older), frozenset({self.data_class})
+        )
 
-    def goes_by_tags(self, classification: Classification) -> bool:
+    def depends_on_tags(self, classification: Classification) -> bool:
         """Returns whether the selection can differ between the versions of one key."""
         return self.data_class is not None and any(label.tag for label in classification.labels)
 
@@ -59,4 +61,4 @@ def read_disposal(arguments: Mapping[str, str]) -> Disposal:
 
 
 def _classes(classification: Classification, row: ObjectRow | UploadRow) -> Classes:
-    return classification.of(row.key, decode_headers(row.headers).tags if row.headers else {})
+    return classification.classes_of(row.key, decode_headers(row.headers).tags if row.headers else {})

@@ -10,7 +10,7 @@ from dwd.features.backup.core.retention import Retention
 from dwd.features.backup.core.saved import Scope
 
 
-async def backups_holding(dr: DrContext, place: Scope, since: Stamp) -> list[str]:
+async def describe_backup_copies(dr: DrContext, place: Scope, since: Stamp) -> list[str]:
     """Returns a sentence for each repository. `since` is when the oldest disposed version was written.
 
     No repository is left out: a policy may have had another scope, and another cluster may have written there.

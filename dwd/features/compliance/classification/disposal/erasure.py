@@ -105,7 +105,7 @@ async def _end_pins(ask_pins: AskPins, blocks: tuple[BlockId, ...], owners: Sequ
         return set()
 
 
-async def outwait_copies(job: RunningJob) -> None:
+async def wait_for_repairs(job: RunningJob) -> None:
     """Waits until no reader of a since-collected block can still write one of its fragments."""
     why = f"{BLOCK_COPY_SECONDS_MAX:.0f} seconds to pass, so that no running repair can rewrite the deleted data"
     for _ in range(round(BLOCK_COPY_SECONDS_MAX / REPORT_SECONDS) + 1):

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from itertools import compress
 
-from dwd.base.blocks import lies_in_depot
+from dwd.base.blocks import is_remote_tier_profile
 from dwd.base.errors import Busy, Conflict, NotFound
 from dwd.base.formats.classification import CLASSIFICATION, Classification
 from dwd.base.frozen import frozen
@@ -22,9 +22,9 @@ from dwd.features.compliance.classification.disposal.erasure import can_rewrite,
 from dwd.meta.core.shard.queries import QUERY_PAGE_MAX, GetBlocks, GetObject
 from dwd.meta.core.shard.rows import ObjectRow, PlacedBlock, UploadRow
 from dwd.meta.jobs.kinds import RunningJob
-from dwd.meta.records import Records, numbered
+from dwd.meta.records import Records, zero_padded_name
 from dwd.objects.bulk_delete.listing import Listing, Page
-from dwd.objects.context import converted
+from dwd.objects.context import collect_yielding
 from dwd.runtime.concurrency import for_each_concurrent
 
 BLOCKS_MAX = 100_000
@@ -107,7 +107,7 @@ class _Locations:
             self.blocks.add(stored.block)
             self.owners.add(extent.owned.bucket)
             self.contents.add(extent.content.block)
-            if lies_in_depot(stored.profile):
+            if is_remote_tier_profile(stored.profile):
                 self.remote.add(stored.block)
 
 
@@ -121,38 +121,38 @@ class Stock:
         self._tagged, self._older = set[bytes](), set[bytes]()
 
     async def load(self) -> None:
-        """Loads the recorded versions that `covers`, `takes` and `lists` use."""
+        """Loads the recorded versions that `covers`, `should_delete` and `is_recorded` use."""
         async for record in self._noted.each(f"{self._name}/"):
             self._tagged.update(record.value.tagged)
             self._older.update(record.value.older)
 
-    def lists(self, row: ObjectRow) -> bool:
+    def is_recorded(self, row: ObjectRow) -> bool:
         """Returns whether the version was noted, whatever its tags are now."""
         return bool(self._tagged) and ((name := _hash_version(row)) in self._tagged or name in self._older)
 
-    def classes(self) -> bytes:
+    def classification_digest(self) -> bytes:
         return _digest(self._listing.meta.view.documents(self._listing.spec.bucket).get(CLASSIFICATION, b""))
 
     def covers(self, inventory: Inventory, row: ObjectRow | UploadRow) -> bool:
         """Returns whether the job selects the row, even if locked. Raises Conflict disposal.reclassified."""
-        if self.classes() != inventory.classes:
+        if self.classification_digest() != inventory.classes:
             message = f"the labels, retentions or holds of bucket {row.bucket} changed while the job was running"
             raise Conflict("disposal.reclassified", message, hint="run the job again for the remaining data")
         written = row.modified if isinstance(row, ObjectRow) else row.initiated
         if written > inventory.until:
             return False
         if self._older and isinstance(row, ObjectRow) and _hash_version(row) in self._older:
-            return self._disposal.takes_along(self._classification(), row)
+            return self._disposal.includes_older(self._classification(), row)
         return self._disposal.covers(self._classification(), row)
 
-    def takes(self, inventory: Inventory, row: ObjectRow | UploadRow) -> bool:
+    def should_delete(self, inventory: Inventory, row: ObjectRow | UploadRow) -> bool:
         """Returns whether the row is to be deleted. Raises as `covers` does."""
         is_locked = isinstance(row, ObjectRow) and row.lock.protects(inventory.as_of_ms)
         return self.covers(inventory, row) and not is_locked
 
-    async def covered(self, inventory: Inventory, page: Page) -> list[ObjectRow]:
+    async def select_versions(self, inventory: Inventory, page: Page) -> list[ObjectRow]:
         """Returns the page's versions that the job selects, without delete markers."""
-        judged = await converted(not row.marker and self.covers(inventory, row) for row in page.rows)
+        judged = await collect_yielding(not row.marker and self.covers(inventory, row) for row in page.rows)
         return list(compress(page.rows, judged))
 
     async def find(self) -> Inventory | None:
@@ -164,8 +164,8 @@ class Stock:
 
     async def add(self, inventory: Inventory, page: Page) -> Inventory:
         """Records a page's blocks, and returns the updated inventory for the caller to save."""
-        covered = await self.covered(inventory, page)
-        if self._disposal.goes_by_tags(self._classification()):
+        covered = await self.select_versions(inventory, page)
+        if self._disposal.depends_on_tags(self._classification()):
             inventory, covered = await self._add_older_versions(inventory, page, covered)
         to_delete = [row for row in covered if not row.lock.protects(inventory.as_of_ms)]
         locations = await self._locate_blocks(to_delete, room := BLOCKS_MAX - inventory.blocks)
@@ -179,7 +179,7 @@ class Stock:
         for start in range(0, max(len(blocks), len(names)), BLOCKS_A_RECORD):
             batch = slice(start, start + BLOCKS_A_RECORD)
             noted = Noted(blocks=tuple(blocks[batch]), names=tuple(names[batch]))
-            await self._noted.put(f"{self._name}/{numbered(records)}", noted, fence=self._job.fence)
+            await self._noted.put(f"{self._name}/{zero_padded_name(records)}", noted, fence=self._job.fence)
             records += 1
         for row in to_delete:
             digest = hashlib.sha256(digest + f"{row.key}\0{row.version}\0{row.etag}".encode()).digest()
@@ -228,7 +228,7 @@ class Stock:
     ) -> tuple[Inventory, list[ObjectRow]]:
         """Records a page's versions to delete. Returns the inventory and the selected versions, older ones included."""
         own, classification = {(row.key, row.version) for row in by_class}, self._classification()
-        along = await converted(self._disposal.takes_along(classification, row) for row in page.rows)
+        along = await collect_yielding(self._disposal.includes_older(classification, row) for row in page.rows)
         covered, tagged, older = list[ObjectRow](), list[bytes](), list[bytes]()
         key, room, unnoted, stricter = inventory.going_key, VERSIONS_MAX - inventory.noted, 0, 0
         for row, may_go in zip(page.rows, along, strict=True):
@@ -245,7 +245,7 @@ class Stock:
                     older.append(_hash_version(row))
         if tagged or older:
             noted = Noted(blocks=(), tagged=tuple(tagged), older=tuple(older))
-            await self._noted.put(f"{self._name}/{numbered(inventory.records)}", noted, fence=self._job.fence)
+            await self._noted.put(f"{self._name}/{zero_padded_name(inventory.records)}", noted, fence=self._job.fence)
         return replace(
             inventory,
             going_key=key,

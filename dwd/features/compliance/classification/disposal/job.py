@@ -38,12 +38,12 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import DeleteVersions, NamedVersion
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.objects.bulk_delete.core.progress import Phase, Progress
-from dwd.objects.bulk_delete.job import require_possible
+from dwd.objects.bulk_delete.job import require_bulk_deletable
 from dwd.objects.bulk_delete.listing import Listing, Page
 from dwd.objects.bulk_delete.walk import Walk, time_of_shards, wait_for_older_objects
 from dwd.objects.class_retention import classification_of
-from dwd.objects.context import Context, converted
-from dwd.objects.documents import require_known
+from dwd.objects.context import Context, collect_yielding
+from dwd.objects.documents import require_control_version
 from dwd.runtime.concurrency import for_each_concurrent
 
 STEPS = ("take stock", "delete", "rewrite and collect blocks", "compact and certify")
@@ -67,16 +67,16 @@ class DisposalKind:
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
         """Plans the disposal. Raises SafetyRefused disposal.held, and the errors of the jobs that empty buckets."""
-        require_known(self.objects, VERSION)
+        require_control_version(self.objects, VERSION)
         disposal, listing = self._read(arguments)
         bucket = await listing.bucket()
-        require_possible(listing.meta.view, bucket)
+        require_bulk_deletable(listing.meta.view, bucket)
         require_no_hold(disposal, classification := classification_of(listing.meta.view, bucket))
-        by_tags = disposal.goes_by_tags(classification)
+        by_tags = disposal.depends_on_tags(classification)
         return JobPlan(
             steps=STEPS,
             lines=(
-                f"permanently delete {disposal.words}, including all versions and incomplete uploads",
+                f"permanently delete {disposal.description}, including all versions and incomplete uploads",
                 *(
                     ("also delete older versions of those keys, unless they have another equally strict class",)
                     if by_tags
@@ -127,7 +127,9 @@ class DisposalKind:
         else:
             await self._bucket(job, listing)  # refreshes this node's copy of the classes
             until = await time_of_shards(job, listing)
-            inventory = Inventory(until=until, as_of_ms=listing.clock.unix_ms(), classes=stock.classes(), named=True)
+            inventory = Inventory(
+                until=until, as_of_ms=listing.clock.unix_ms(), classes=stock.classification_digest(), named=True
+            )
             await job.report(cursor=to_json(inventory))
         await wait_for_older_objects(job, listing)
         more = True
@@ -141,7 +143,7 @@ class DisposalKind:
                 if inventory.kept
                 else "no matching objects exist"
             )
-            message = f"cannot dispose of {disposal.words}: {reason}"
+            message = f"cannot dispose of {disposal.description}: {reason}"
             raise Conflict("disposal.nothing", message, hint="see `dwctl compliance classes`")
         await stock.keep(inventory)
 
@@ -153,20 +155,22 @@ class DisposalKind:
                 await self._add_delete_markers(job, stock, inventory)
             begun = Progress(until=inventory.until, phase=Phase.UPLOADS)
             await job.report(total=inventory.versions, cursor=to_json(begun), flush=True)
-        await Walk(job, listing, created=int(job.plan.details), chosen=partial(stock.takes, inventory)).run()
+        await Walk(job, listing, created=int(job.plan.details), chosen=partial(stock.should_delete, inventory)).run()
         key, version, more, left = "", 0, True, 0
         while more:
             page = await listing.page(await self._bucket(job, listing), key, version)
-            rows = await stock.covered(inventory, page)
+            rows = await stock.select_versions(inventory, page)
             key, version, more, left = page.key, page.version, page.more, left + len(rows)
-            if left > inventory.kept or any(stock.takes(inventory, row) for row in rows):
+            if left > inventory.kept or any(stock.should_delete(inventory, row) for row in rows):
                 message = (
                     "some versions in the inventory were not deleted because they were locked while the job was running"
                 )
                 raise Conflict(
                     "disposal.incomplete", message, hint="run the job again for the data that can be deleted"
                 )
-            if any(await converted(stock.lists(row) and not stock.covers(inventory, row) for row in page.rows)):
+            if any(
+                await collect_yielding(stock.is_recorded(row) and not stock.covers(inventory, row) for row in page.rows)
+            ):
                 message = (
                     "some versions in the inventory were not deleted because their tags changed while the job was "
                     "running"
@@ -180,7 +184,9 @@ class DisposalKind:
         while page.more:
             bucket = await self._bucket(job, listing)
             page, keys = await listing.page(bucket, page.key, page.version), list[str]()
-            for row, goes in zip(page.rows, await converted(stock.takes(inventory, r) for r in page.rows), strict=True):
+            for row, goes in zip(
+                page.rows, await collect_yielding(stock.should_delete(inventory, r) for r in page.rows), strict=True
+            ):
                 if goes and row.latest:
                     going = row.key
                 elif not goes and row.key == going:
@@ -209,7 +215,7 @@ class DisposalKind:
                 await erasure.rewrite_bundles(job, listing, self.rewriter, owners)
             await erasure.wait_for_collector(job, listing, owners, self.objects.pins.ask_cluster)
         if inventory.blocks:
-            await erasure.outwait_copies(job)
+            await erasure.wait_for_repairs(job)
         await stock.keep(replace(inventory, bundles_rewritten=rewrites and inventory.named, copied=copied))
 
     async def _purge(self, job: RunningJob, stock: Stock, inventory: Inventory) -> proof.Traces:
@@ -233,8 +239,8 @@ class DisposalKind:
         (disposal, listing), inventory = self._read(job.arguments), await _require_inventory(stock)
         traces, place = await self._purge(job, stock, inventory), disposal.place
         backups = await self.backups(Scope(bucket=place.bucket, prefix=place.prefix), inventory.oldest or Stamp(0))
-        remains = proof.remaining(inventory, traces, backups=backups, regions=self._regions(place.bucket))
-        restores = [name async for name in restores_meanwhile(listing, job.id, inventory.until)]
+        remains = proof.describe_remaining(inventory, traces, backups=backups, regions=self._regions(place.bucket))
+        restores = [name async for name in find_concurrent_restores(listing, job.id, inventory.until)]
         row, now = (await listing.meta.read(GetJob(job=job.id), deadline=listing.soon())).job, listing.clock.unix_ms()
         statement = Statement(
             cluster=self.cluster,
@@ -250,11 +256,13 @@ class DisposalKind:
             size=inventory.size,
             inventory=inventory.digest.hex(),
             complete=proof.is_complete(inventory, traces) and not restores,
-            proven=tuple(proof.proven(inventory, traces)),
+            proven=tuple(proof.describe_erased(inventory, traces)),
             remains=(*(f"Restore {name} may have brought versions back." for name in restores), *remains),
         )
         await self._certificates().keep(await certify(statement, self.signer, now), job.fence)
-        await self._record_disposal(job, statement, f"{counted(statement.versions, 'version')} of {disposal.words}")
+        await self._record_disposal(
+            job, statement, f"{counted(statement.versions, 'version')} of {disposal.description}"
+        )
 
     async def _record_disposal(self, job: RunningJob, statement: Statement, what: str) -> None:
         self.audit.note(
@@ -273,12 +281,12 @@ class DisposalKind:
         await job.record(RecordEvent(kind="class.disposed", text=f"The job disposed of {what}", about=about))
 
     async def _bucket(self, job: RunningJob, listing: Listing) -> BucketRow:
-        return await listing.same_bucket(int(job.plan.details))
+        return await listing.require_same_bucket(int(job.plan.details))
 
     def _regions(self, bucket: str) -> list[str]:
         view = self.objects.meta.view
         federation = view.federation()
-        if federation is None or not view.shared_bucket(bucket):
+        if federation is None or not view.shared_bucket_id(bucket):
             return []
         return [region.name for region in federation.charter.members() if region.number != federation.own.number]
 
@@ -293,7 +301,7 @@ class DisposalKind:
 def require_no_hold(disposal: Disposal, classification: Classification) -> None:
     """Raises SafetyRefused disposal.held where the class that is named is on legal hold."""
     if disposal.data_class and (hold := classification.hold_on(frozenset({disposal.data_class}))):
-        message = f"{disposal.words} is under legal hold {hold.name}"
+        message = f"{disposal.description} is under legal hold {hold.name}"
         raise SafetyRefused("disposal.held", message, hint=f"run `dwctl compliance hold release {hold.name}` first")
 
 
@@ -318,7 +326,7 @@ async def _require_inventory(stock: Stock) -> Inventory:
     return inventory
 
 
-async def restores_meanwhile(listing: Listing, disposal: JobId, began: Stamp) -> AsyncIterator[str]:
+async def find_concurrent_restores(listing: Listing, disposal: JobId, began: Stamp) -> AsyncIterator[str]:
     """Finds the restores that may have brought back what a disposal has deleted.
 
     Yields their names. The disposal has waited for earlier ones, but copies made by `--overwrite` count as new.

@@ -65,7 +65,7 @@ async def find_traces(
     return traces
 
 
-def proven(inventory: Inventory, traces: Traces) -> Iterator[str]:
+def describe_erased(inventory: Inventory, traces: Traces) -> Iterator[str]:
     yield f"The shards no longer list the {counted(inventory.versions, 'version')} in the inventory."
     yield "Garbage collection deleted every released block of the bucket, on all devices that are not lost."
     if gone := inventory.blocks - traces.shared:
@@ -81,7 +81,9 @@ def proven(inventory: Inventory, traces: Traces) -> Iterator[str]:
         )
 
 
-def remaining(inventory: Inventory, traces: Traces, *, backups: Sequence[str], regions: Sequence[str]) -> Iterator[str]:
+def describe_remaining(
+    inventory: Inventory, traces: Traces, *, backups: Sequence[str], regions: Sequence[str]
+) -> Iterator[str]:
     yield from _versions_left(inventory)
     yield from _bytes_left(inventory, traces)
     if inventory.sampled:

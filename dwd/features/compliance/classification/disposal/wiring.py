@@ -11,7 +11,7 @@ from dwd.blocks.healing.recount import Recount
 from dwd.blocks.store import ErasureBlockStore
 from dwd.features.audit.recording.context import AuditContext
 from dwd.features.backup.context import dr_context
-from dwd.features.compliance.classification.disposal.backups import backups_holding
+from dwd.features.compliance.classification.disposal.backups import describe_backup_copies
 from dwd.features.compliance.classification.disposal.job import DisposalKind
 from dwd.features.context import FeatureContext
 from dwd.meta.jobs.kinds import JobKind
@@ -28,6 +28,6 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
         topology=context.topology,
         signer=audit.reader,
         audit=audit.recorder,
-        backups=partial(backups_holding, dr_context(context)),
+        backups=partial(describe_backup_copies, dr_context(context)),
     )
     return (disposal,)

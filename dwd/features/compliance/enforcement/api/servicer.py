@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 import grpc
 
-from dwd.api.admin.filters import bucket_filter
+from dwd.api.admin.filters import parse_bucket_filter
 from dwd.api.admin.settings.changes import Plan, apply_plan
 from dwd.api.admin.settings.snapshot import Snapshot, read_snapshot
 from dwd.api.plugins.registry import CATALOGUE
@@ -24,13 +24,13 @@ from dwd.features.backup.context import dr_context
 from dwd.features.compliance.enforcement.core.catalogue import CHECKS, checks_of
 from dwd.features.compliance.enforcement.core.grants import Grant, GrantRole, Holder, Purpose
 from dwd.features.compliance.enforcement.core.history import NOBODY_LOOKED, CheckStatus, unassessed
-from dwd.features.compliance.enforcement.core.switches import SCOPES_MAX, Switches, place_of
-from dwd.features.compliance.enforcement.floors import unmet
+from dwd.features.compliance.enforcement.core.switches import SCOPES_MAX, Switches, describe_scope
+from dwd.features.compliance.enforcement.floors import find_unmet_floors
 from dwd.features.compliance.enforcement.guards import switches_of
 from dwd.features.compliance.enforcement.verified_records import VerifiedRecords
 from dwd.features.compliance.wiring import compliance_context
 from dwd.features.context import FeatureContext
-from dwd.features.runbooks.api.local_admin import person_behind
+from dwd.features.runbooks.api.local_admin import find_token_creator
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.context import fresh_bucket
@@ -99,7 +99,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
         return self._describe_grant(await self._access.grant(spec, request.seconds))
 
     async def ListGrants(self, request: pb.ListGrantsRequest, context: Context) -> pb.ListGrantsReply:
-        return await self._list_grants(self._access.grants, bucket_filter(request.bucket))
+        return await self._list_grants(self._access.grants, parse_bucket_filter(request.bucket))
 
     async def RevokeGrant(self, request: pb.GrantId, context: Context) -> pb.AccessGrant:
         return self._describe_grant(await self._access.revoke(request.id))
@@ -110,7 +110,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
         return self._describe_grant(await self._access.break_glass(spec, request.seconds))
 
     async def ListBreakGlass(self, request: pb.ListGrantsRequest, context: Context) -> pb.ListGrantsReply:
-        return await self._list_grants(self._access.emergencies, bucket_filter(request.bucket))
+        return await self._list_grants(self._access.emergencies, parse_bucket_filter(request.bucket))
 
     async def CloseBreakGlass(self, request: pb.GrantId, context: Context) -> pb.AccessGrant:
         return self._describe_grant(await self._access.close(request.id))
@@ -134,7 +134,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
         peer = peer_of(context)
         if holder := self._access.person(str(peer), peer.name):
             return holder.person
-        return person_behind(self._context.meta.view, str(peer)).removeprefix("operator/") or peer.name
+        return find_token_creator(self._context.meta.view, str(peer)).removeprefix("operator/") or peer.name
 
     def _describe_grant(self, grant: Grant) -> pb.AccessGrant:
         return pb.AccessGrant(
@@ -165,7 +165,7 @@ def _parse_scope(request: pb.FrameworkRequest) -> Scope:
 def _filter_scopes(scopes: Iterable[Scope], request: pb.ComplianceStatusRequest) -> list[Scope]:
     """Filters scopes by framework and bucket. Cluster-wide scopes match every bucket."""
     wanted = {_parse_enum(Framework, request.framework, "framework")} if request.framework else set(Framework)
-    bucket = bucket_filter(request.bucket)
+    bucket = parse_bucket_filter(request.bucket)
     matching = (scope for scope in scopes if scope.framework in wanted and (not bucket or scope.bucket in {"", bucket}))
     return sorted(matching, key=lambda scope: (scope.framework, scope.bucket))
 
@@ -212,14 +212,14 @@ def _status(standings: Iterable[CheckStatus]) -> pb.ComplianceStatus:
 
 
 def title_of(scope: Scope) -> str:
-    return f"{scope.framework.label} for {place_of(scope)}"
+    return f"{scope.framework.label} for {describe_scope(scope)}"
 
 
 async def plan(context: FeatureContext, scope: Scope) -> pb.FrameworkPlan:
     """Previews enabling a framework, without changing anything. Raises NotFound."""
     await _require_bucket(context, scope)
     texts = (await read_snapshot(context)).texts()
-    floors = unmet(scope, Texts(texts))
+    floors = find_unmet_floors(scope, Texts(texts))
     return pb.FrameworkPlan(
         title=title_of(scope),
         enabled=scope in Switches(texts).scopes,
@@ -238,7 +238,7 @@ async def enable(context: FeatureContext, scope: Scope, *, by: str, reason: str)
             "run `dwctl node list` to see the versions",
         )
         raise Conflict("meta.version_needed", message, hint=hint)
-    await compliance_context(context).watch.seal()
+    await compliance_context(context).watch.save_baseline()
     reason = reason or f"enable {title_of(scope)}"
     done, _ = await apply_plan(context, partial(_plan_enable, scope), by=by, reason=reason)
     if _key(scope) not in done.proposal.edits and context.meta.view.federation():
@@ -251,7 +251,7 @@ async def disable(context: FeatureContext, scope: Scope, *, by: str, reason: str
     """Disables a framework, but leaves the settings that it tightened. Raises NotFound."""
     await apply_plan(context, partial(_plan_disable, scope), by=by, reason=reason or f"disable {title_of(scope)}")
     with suppress(DwError):  # the next round does it otherwise
-        await compliance_context(context).watch.seal()
+        await compliance_context(context).watch.save_baseline()
         await compliance_context(context).assessor.close(scope)
 
 
@@ -260,7 +260,9 @@ def _plan_enable(scope: Scope, snapshot: Snapshot) -> Plan:
     if len({*Switches(texts).scopes, scope}) > SCOPES_MAX:
         message = f"frameworks can be enabled for at most {SCOPES_MAX} scopes"
         raise Busy("compliance.scopes", message, hint="omit --bucket to enable the framework for the whole cluster")
-    edits = {floor.setting.name: floor.setting.kind.store(floor.bound) for floor in unmet(scope, Texts(texts))}
+    edits = {
+        floor.setting.name: floor.setting.kind.store(floor.bound) for floor in find_unmet_floors(scope, Texts(texts))
+    }
     proposal = Proposal(CATALOGUE, texts, {**edits, _key(scope): "on"})
     proposal.require_consistent()
     return Plan(version=snapshot.version, proposal=proposal)
@@ -283,9 +285,9 @@ async def _find_missing(context: FeatureContext, scope: Scope) -> AsyncIterator[
     parts, checks = compliance_context(context), checks_of(scope.framework)
     if context.s3.scheme != "https":
         yield "S3 has no TLS on this node, so all requests are rejected: configure a certificate under [tls]"
-    if CheckId.UNIQUE_USER in checks and not parts.access.holders.known():
+    if CheckId.UNIQUE_USER in checks and not parts.access.holders.read_cached():
         yield "no key is assigned to a person, so all keys are rejected: run `dwctl compliance key assign`"
-    if CheckId.PURPOSE in checks and not parts.access.grants.known(scope.bucket and f"{scope.bucket}/"):
+    if CheckId.PURPOSE in checks and not parts.access.grants.read_cached(scope.bucket and f"{scope.bucket}/"):
         yield "no grants exist, so no one can access the objects: run `dwctl compliance grant add`"
     federation = context.meta.view.federation()
     if federation and (others := [region.name for region in federation.others() if not region.witness]):

@@ -9,7 +9,7 @@ from dataclasses import replace
 from dwd.base.clock import Clock
 from dwd.base.formats.compliance import PURPOSE_HEADER, CheckFinding, CheckId, Scope
 from dwd.base.frozen import frozen
-from dwd.features.compliance.enforcement.checks.buckets import sample_of
+from dwd.features.compliance.enforcement.checks.buckets import pick_test_bucket
 from dwd.features.compliance.enforcement.core.catalogue import violation
 from dwd.features.compliance.enforcement.core.grants import EMERGENCY_SECONDS_MAX, REVIEW_MS, Purpose
 from dwd.features.compliance.enforcement.grant_store import GrantStore
@@ -33,33 +33,35 @@ class AccessChecks:
     sessions: Sessions
     lockout_trial: Callable[[str], AbstractContextManager[object]]
 
-    async def anonymous(self, scope: Scope) -> str:
-        answer = await self.canary.s3(Persona.STRANGER, await sample_of(self.view, scope), read(), plain=self._plain)
+    async def verify_anonymous(self, scope: Scope) -> str:
+        answer = await self.canary.s3(
+            Persona.STRANGER, await pick_test_bucket(self.view, scope), read(), plain=self._plain
+        )
         return answer.require(CheckId.ANONYMOUS, "an unsigned read")
 
-    async def unique_user(self, scope: Scope) -> str:
-        answer = await self.canary.s3(Persona.SHARED_KEY, await sample_of(self.view, scope), read())
+    async def verify_unique_user(self, scope: Scope) -> str:
+        answer = await self.canary.s3(Persona.SHARED_KEY, await pick_test_bucket(self.view, scope), read())
         return answer.require(CheckId.UNIQUE_USER, "a read with an unassigned key")
 
-    async def least_privilege(self, scope: Scope) -> str:
-        answer = await self.canary.s3(Persona.GRANTED, await sample_of(self.view, scope), read())
+    async def verify_least_privilege(self, scope: Scope) -> str:
+        answer = await self.canary.s3(Persona.GRANTED, await pick_test_bucket(self.view, scope), read())
         return answer.require("objects.access_denied", "a read by a user without permission on the bucket")
 
-    async def purpose(self, scope: Scope) -> str:
+    async def verify_purpose(self, scope: Scope) -> str:
         bucket, research = (
-            await sample_of(self.view, scope),
+            await pick_test_bucket(self.view, scope),
             replace(read(), headers={PURPOSE_HEADER: Purpose.RESEARCH}),
         )
         _ = (await self.canary.s3(Persona.PERSON, bucket, read())).require(CheckId.PURPOSE, "a read without a grant")
         answer = await self.canary.s3(Persona.GRANTED, bucket, research)
         return answer.require(CheckId.PURPOSE, "a read without a grant, or for another purpose,")
 
-    async def minimum_necessary(self, scope: Scope) -> str:
+    async def verify_minimum_necessary(self, scope: Scope) -> str:
         beside = Request(method="GET", key=self_test_key().replace(PREFIX, PREFIX[:-1] + "-"))
-        answer = await self.canary.s3(Persona.GRANTED, await sample_of(self.view, scope), beside)
+        answer = await self.canary.s3(Persona.GRANTED, await pick_test_bucket(self.view, scope), beside)
         return answer.require(CheckId.MINIMUM_NECESSARY, "a read outside the prefix of the grant")
 
-    async def reviews(self, scope: Scope) -> CheckFinding | None:
+    async def probe_reviews(self, scope: Scope) -> CheckFinding | None:
         late = self.clock.unix_ms() - REVIEW_MS
         async for _, grant in self.access.emergencies.each(f"{scope.bucket}/" if scope.bucket else ""):
             if grant.review is None and grant.is_over(late):
@@ -67,7 +69,7 @@ class AccessChecks:
                 return violation(why, f"run `dwctl compliance break-glass review {grant.id}`")
         return None
 
-    async def break_glass(self, _scope: Scope) -> str:
+    async def verify_break_glass(self, _scope: Scope) -> str:
         """Tests that invalid emergency access is refused. The bucket name is impossible, so no access can result."""
         spec = {"bucket": NAME, "person": "canary", "reason": "a self-test", "seconds": EMERGENCY_SECONDS_MAX}
         proof = ""
@@ -77,13 +79,13 @@ class AccessChecks:
             proof = answer.require(CheckId.BREAK_GLASS, "emergency access without a reason, or for over 4 hours,")
         return proof
 
-    async def logoff(self, _scope: Scope) -> str:
+    async def verify_logoff(self, _scope: Scope) -> str:
         answer = await self.canary.call("Admin/CreateUser", {"name": NAME}, idle_ms=self.sessions.limit_ms)
         return answer.require(CheckId.LOGOFF, "a change from an idle operator session")
 
-    async def lockout(self, scope: Scope) -> str:
-        bucket, limit = await sample_of(self.view, scope), LIMITS[Detector.BRUTE_FORCE].of(self.view.topology())
-        with self.canary.issued(Persona.GRANTED, bucket) as keys, self.lockout_trial(keys.access_key):
+    async def verify_lockout(self, scope: Scope) -> str:
+        bucket, limit = await pick_test_bucket(self.view, scope), LIMITS[Detector.BRUTE_FORCE].of(self.view.topology())
+        with self.canary.issue_temporary_keys(Persona.GRANTED, bucket) as keys, self.lockout_trial(keys.access_key):
             for _ in range(limit):
                 await self.canary.send(replace(keys, secret_key=NAME), bucket, read(), plain=self._plain)
             answer = await self.canary.send(keys, bucket, read(), plain=self._plain)

@@ -17,8 +17,8 @@ from dwd.features.audit.recording.hook.request_auditor import RequestAuditor
 from dwd.features.audit.recording.ports import AuditLog, AuditReader
 from dwd.features.audit.retention.settings import HOT_PERIOD, RETENTION_YEARS
 from dwd.features.compliance.enforcement.checks.access import read
-from dwd.features.compliance.enforcement.checks.buckets import sample_of
-from dwd.features.compliance.enforcement.core.baseline import differing
+from dwd.features.compliance.enforcement.checks.buckets import pick_test_bucket
+from dwd.features.compliance.enforcement.core.baseline import find_changed_keys
 from dwd.features.compliance.enforcement.core.catalogue import violation
 from dwd.features.compliance.enforcement.self_test_client import Answer, Persona, SelfTestClient, self_test_key
 from dwd.features.compliance.enforcement.settings_watch import SettingsWatch
@@ -41,14 +41,14 @@ class AuditChecks:
     reader: AuditReader
     watch: SettingsWatch
 
-    async def recording(self, _scope: Scope) -> CheckFinding | None:
+    async def probe_recording(self, _scope: Scope) -> CheckFinding | None:
         """Checks recording. An unavailable audit log is no violation, because access is refused meanwhile."""
         if self.audit.available():
             return None
         return CheckFinding(state=State.NOT_ASSESSED, why="the audit log is unavailable", hint="run `dwctl doctor`")
 
-    async def access(self, scope: Scope) -> str:
-        bucket, began = await sample_of(self.view, scope), self.clock.unix_ms()
+    async def verify_access(self, scope: Scope) -> str:
+        bucket, began = await pick_test_bucket(self.view, scope), self.clock.unix_ms()
         with self._log_down_for_canaries():
             delete = await self.canary.s3(Persona.GRANTED, bucket, S3Request(method="DELETE", key=self_test_key()))
             _ = delete.require(CheckId.AUDIT_ACCESS, "a deletion that could not be recorded")
@@ -63,25 +63,29 @@ class AuditChecks:
             )
         return f"{proof}, and a read was logged as audit record {records[0].sequence}"
 
-    async def retention(self, scope: Scope) -> str:
+    async def verify_retention(self, scope: Scope) -> str:
         years = RETENTION_YEARS.of(self.view.topology())
         if scope.framework is Framework.PCI:
-            _ = (await plan(self.canary, HOT_PERIOD, "89d")).require(CheckId.AUDIT_RETENTION, "a hot period of 89 days")
-        answer = await plan(self.canary, RETENTION_YEARS, str(years - 1))
+            _ = (await plan_setting_change(self.canary, HOT_PERIOD, "89d")).require(
+                CheckId.AUDIT_RETENTION, "a hot period of 89 days"
+            )
+        answer = await plan_setting_change(self.canary, RETENTION_YEARS, str(years - 1))
         expected = answer.code if answer.code == "settings.bad_value" else "settings.retention_shortened"
         return answer.require(expected, f"an audit log retention of less than {years} years")
 
-    async def drift(self, _scope: Scope) -> CheckFinding | None:
+    async def probe_drift(self, _scope: Scope) -> CheckFinding | None:
         hint = "find out who made the edit, then undo it or set the value with dwctl"
         return violation(drift, hint) if (drift := self.watch.drift()) else None
 
-    async def changes(self, scope: Scope) -> str:
+    async def verify_changes(self, scope: Scope) -> str:
         expected, stored = self.watch.look()
-        if expected is None or LOGOFF.name not in differing(expected.texts(), {**stored, LOGOFF.name: "canary"}):
+        if expected is None or LOGOFF.name not in find_changed_keys(
+            expected.texts(), {**stored, LOGOFF.name: "canary"}
+        ):
             raise NotRefused(
                 "compliance.not_found", "a forged setting was not detected", hint="report this as a dwd bug"
             )
-        answer = await plan(self.canary, ENABLED[scope.framework], "off", bucket=scope.bucket)
+        answer = await plan_setting_change(self.canary, ENABLED[scope.framework], "off", bucket=scope.bucket)
         proof = answer.require("settings.switch", "disabling the framework through a setting")
         return f"{proof}, and a forged value in a copy of the settings was detected"
 
@@ -95,7 +99,7 @@ class AuditChecks:
             self.middleware.witness = real
 
 
-async def plan(canary: SelfTestClient, setting: AnySetting, value: str, *, bucket: str = "") -> Answer:
+async def plan_setting_change(canary: SelfTestClient, setting: AnySetting, value: str, *, bucket: str = "") -> Answer:
     """Validates a change of a setting exactly as a real change is validated."""
     spec = {"name": setting.name, "value": value, "bucket": bucket}
     return await canary.call("ClusterSettings/PlanSettings", {"wishes": [spec]}, carry_out=True)

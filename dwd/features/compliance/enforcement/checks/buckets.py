@@ -25,7 +25,7 @@ async def buckets_of(view: ControlView, scope: Scope) -> AsyncIterator[BucketRow
                 await asyncio.sleep(0)
 
 
-async def sample_of(view: ControlView, scope: Scope) -> str:
+async def pick_test_bucket(view: ControlView, scope: Scope) -> str:
     """Returns the bucket on which self-tests are tried. Raises Unavailable."""
     async for row in buckets_of(view, scope):
         return row.name

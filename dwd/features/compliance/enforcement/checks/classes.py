@@ -21,7 +21,7 @@ from dwd.base.ids import LogIndex, stamp_of
 from dwd.features.compliance.classification.disposal.arguments import read_disposal
 from dwd.features.compliance.classification.disposal.job import require_no_hold
 from dwd.features.compliance.classification.write_screen import CARD_NUMBER, UNCLASSIFIED, require_class, write_rules_of
-from dwd.features.compliance.enforcement.checks.buckets import buckets_of, sample_of
+from dwd.features.compliance.enforcement.checks.buckets import buckets_of, pick_test_bucket
 from dwd.features.compliance.enforcement.core.catalogue import violation
 from dwd.features.compliance.enforcement.self_test_client import self_test_key
 from dwd.meta.core.control.rows import Standing
@@ -34,7 +34,7 @@ from dwd.objects.core.headers import encode_headers
 from dwd.objects.put import put
 from dwd.objects.transfer.own_bucket import CALL_SECONDS, TRANSFER
 from dwd.objects.values import ObjectHeaders, Precondition
-from dwd.runtime.observability.logs import rendered
+from dwd.runtime.observability.logs import render_line
 
 _NEVER = Precondition(if_match=("canary",))
 _GOT_THROUGH = frozenset({"objects.no_such_key", "objects.precondition_failed"})
@@ -45,21 +45,21 @@ class ClassChecks:
     view: ControlView
     objects: Context
 
-    async def classification(self, scope: Scope) -> str:
+    async def verify_classification(self, scope: Scope) -> str:
         async for row in buckets_of(self.view, scope):
-            if not self.view.classification(row.name).of(self_test_key(), {}):
-                with refusal("a write without a class", UNCLASSIFIED):
+            if not self.view.classification(row.name).classes_of(self_test_key(), {}):
+                with expect_refusal("a write without a class", UNCLASSIFIED):
                     await self._write(row.name, Label(data_class=DataClass.PUBLIC), b"canary")
                 return f"a write without a class was rejected ({UNCLASSIFIED})"
-        bucket = await sample_of(self.view, scope)
-        with refusal("an object without a class", UNCLASSIFIED):
+        bucket = await pick_test_bucket(self.view, scope)
+        with expect_refusal("an object without a class", UNCLASSIFIED):
             require_class(write_rules_of(self.view.topology(), bucket), bucket, frozenset())
         return f"every key has a class, and the write check rejected an object without one ({UNCLASSIFIED})"
 
-    async def keeping(self, scope: Scope) -> CheckFinding | None:
+    async def probe_retention(self, scope: Scope) -> CheckFinding | None:
         retains_data = False
         async for row in buckets_of(self.view, scope):
-            keeps = self.view.classification(row.name).keeps
+            keeps = self.view.classification(row.name).has_retention_or_hold
             if keeps and not row.object_lock:
                 why = f"the classes of {row.name} retain data, but the bucket has no object lock"
                 return violation(why, "set the retention or the hold again")
@@ -74,13 +74,13 @@ class ClassChecks:
             else CheckFinding(state=State.NOT_APPLICABLE, why=why, hint="see `dwctl compliance retain`")
         )
 
-    async def retention(self, scope: Scope) -> str:
+    async def verify_retention(self, scope: Scope) -> str:
         now = self.objects.clock.unix_ms()
         async for bucket, classification, label in self._labels(scope):
             classes = frozenset({label.data_class})
             if classification.hold_on(classes) or classification.kept_until(classes, now):
                 what = f"deleting a new version of {label.data_class} data in {bucket}"
-                with refusal(what, "classification.held", "classification.retained"):
+                with expect_refusal(what, "classification.held", "classification.retained"):
                     require_deletable(classification, _version(bucket, label, now), now)
                 return f"the deletion check rejected {what}"
         raise Unavailable(
@@ -89,34 +89,34 @@ class ClassChecks:
             hint="set one with `dwctl compliance retain`",
         )
 
-    async def disposal(self, scope: Scope) -> str:
-        bucket = await sample_of(self.view, scope)
-        with refusal("a disposal without a reason", "classification.reason"):
+    async def verify_disposal(self, scope: Scope) -> str:
+        bucket = await pick_test_bucket(self.view, scope)
+        with expect_refusal("a disposal without a reason", "classification.reason"):
             read_disposal({"bucket": bucket})
         spec = read_disposal({"bucket": bucket, "class": DataClass.PHI, "reason": "canary"})
         held = replace(self.view.classification(bucket), holds=(Hold(name="canary", data_class=DataClass.PHI),))
-        with refusal("the disposal of a class under legal hold", "disposal.held"):
+        with expect_refusal("the disposal of a class under legal hold", "disposal.held"):
             require_no_hold(spec, held)
         return "the job rejected a disposal without a reason, and a disposal of a class under a test legal hold"
 
-    async def outside_pci(self, scope: Scope) -> CheckFinding | None:
+    async def probe_non_pci(self, scope: Scope) -> CheckFinding | None:
         async for _ in self._find_non_pci(scope):
             return None
         return CheckFinding(state=State.NOT_APPLICABLE, why="all data is classified as pci")
 
-    async def card_numbers(self, scope: Scope) -> str:
+    async def verify_card_detection(self, scope: Scope) -> str:
         async for bucket, label in self._find_non_pci(scope):
-            with refusal("a write of a card number", CARD_NUMBER):
+            with expect_refusal("a write of a card number", CARD_NUMBER):
                 await self._write(bucket, label, _generate_card_number().encode())
             unseen = "older, restored and replicated objects were not searched"
             return f"a write of a card number outside the class pci was rejected ({CARD_NUMBER}); {unseen}"
         raise Unavailable("compliance.all_pci", "all data is classified as pci")
 
-    async def masking(self, _: Scope) -> str:
+    async def verify_masking(self, _: Scope) -> str:
         number = _generate_card_number()
         event = AuditEvent(at_ms=0, kind=Kind.SYSTEM, outcome=Outcome.OK, action="canary", target=number)
         reported = {
-            "a log line": rendered("canary", key=number),
+            "a log line": render_line("canary", key=number),
             "an error": str(InvalidArgument("compliance.canary", number)),
             "an audit record": encode_event(event).decode(errors="replace"),
         }
@@ -138,10 +138,10 @@ class ClassChecks:
     async def _find_non_pci(self, scope: Scope) -> AsyncIterator[tuple[str, Label]]:
         """Yields non-PCI locations. Classified ones come first, since SOC 2 rejects the others earlier."""
         async for bucket, classification, label in self._labels(scope):
-            if DataClass.PCI not in classification.of(label.prefix + self_test_key(), _tags(label)):
+            if DataClass.PCI not in classification.classes_of(label.prefix + self_test_key(), _tags(label)):
                 yield bucket, label
         async for row in buckets_of(self.view, scope):
-            if not self.view.classification(row.name).of(self_test_key(), {}):
+            if not self.view.classification(row.name).classes_of(self_test_key(), {}):
                 yield row.name, Label(data_class=DataClass.PUBLIC)
 
     async def _write(self, bucket: str, label: Label, data: bytes) -> None:
@@ -158,7 +158,7 @@ class ClassChecks:
 
 
 @contextmanager
-def refusal(what: str, *codes: str) -> Iterator[None]:
+def expect_refusal(what: str, *codes: str) -> Iterator[None]:
     """Raises NotRefused unless the block fails with one of these codes. Unrelated errors propagate."""
     try:
         yield

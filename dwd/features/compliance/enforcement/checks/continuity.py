@@ -12,9 +12,9 @@ from dwd.base.units import DAY_MS
 from dwd.features.backup.capture.policy_cursors import policy_cursors
 from dwd.features.backup.catalogue.entries import Depth, Outcome, verify_results
 from dwd.features.backup.context import DrContext
-from dwd.features.compliance.enforcement.checks.audit_log import plan
+from dwd.features.compliance.enforcement.checks.audit_log import plan_setting_change
 from dwd.features.compliance.enforcement.core.catalogue import violation
-from dwd.features.compliance.enforcement.core.switches import place_of
+from dwd.features.compliance.enforcement.core.switches import describe_scope
 from dwd.features.compliance.enforcement.safeguards import Safeguards
 from dwd.features.compliance.enforcement.self_test_client import SelfTestClient
 from dwd.features.drills.archive import Archive
@@ -34,20 +34,22 @@ class ContinuityChecks:
     canary: SelfTestClient
     safeguards: Safeguards
 
-    async def backed_up(self, scope: Scope) -> CheckFinding | None:
+    async def probe_backups(self, scope: Scope) -> CheckFinding | None:
         """Returns a violation unless some policy for the scope has a recent, verified backup."""
         findings = [self._check_policy(name, repo) for name, repo in self.safeguards.policies_of(scope.bucket)]
         if not findings:
-            return violation(f"no backup policy covers {place_of(scope)}", "create one with `dwctl backup policy set`")
+            return violation(
+                f"no backup policy covers {describe_scope(scope)}", "create one with `dwctl backup policy set`"
+            )
         return findings[0] if all(findings) else None
 
-    async def backups(self, scope: Scope) -> str:
+    async def verify_backups(self, scope: Scope) -> str:
         """Tests that removing the last backup policy is refused. The call is only checked, never executed."""
         names = [name for name, _ in self.safeguards.policies_of(scope.bucket)]
         answer = await self.canary.call("Backups/RemoveBackupPolicy", {"name": _first(names)})
         return answer.require(CheckId.BACKUPS, "removing the last backup policy")
 
-    async def drilled(self, _scope: Scope) -> CheckFinding | None:
+    async def probe_drills(self, _scope: Scope) -> CheckFinding | None:
         scheduled, last = self.safeguards.drills(), Archive(self.dr).verdicts()
         if not scheduled:
             return violation("no drill is scheduled", "schedule one with `dwctl drill schedule`")
@@ -59,11 +61,11 @@ class ContinuityChecks:
                 return violation(f"drill {name} did not pass", f"fix the problems in its report, then {hint}")
         return None
 
-    async def drills(self, _scope: Scope) -> str:
+    async def verify_drills(self, _scope: Scope) -> str:
         answer = await self.canary.call("Drills/ScheduleDrill", {"scenario": _first(self.safeguards.drills())})
         return answer.require(CheckId.DRILLS, "removing the last drill schedule")
 
-    async def available(self, scope: Scope) -> CheckFinding | None:
+    async def probe_availability(self, scope: Scope) -> CheckFinding | None:
         for slo in await SloReader(self.dr.meta, self.clock).current():
             objective = slo.objective
             concerned = not scope.bucket or objective.bucket in {"", scope.bucket}
@@ -72,19 +74,22 @@ class ContinuityChecks:
                 return violation(why, f"see `dwctl slo explain {objective.name}`")
         return None
 
-    async def availability(self, _scope: Scope) -> str:
-        answer = await plan(self.canary, HOLD_RISKY_WORK, "off")
+    async def verify_availability(self, _scope: Scope) -> str:
+        answer = await plan_setting_change(self.canary, HOLD_RISKY_WORK, "off")
         return answer.require(CheckId.AVAILABILITY, "allowing risky work without an error budget")
 
     def _check_policy(self, policy: str, repo: str) -> CheckFinding | None:
         view = self.dr.meta.view
         last = next(
-            (entry.value.last for entry in policy_cursors(self.dr).known(view, policy) if entry.name == policy), None
+            (entry.value.last for entry in policy_cursors(self.dr).read_local(view, policy) if entry.name == policy),
+            None,
         )
         if last is None or self._is_older(stamp_ms(last.cut), BACKUP_DAYS_MAX):
             return violation(f"policy {policy} has no backup from the last month", f"run `dwctl backup run {policy}`")
         results = {
-            entry.name: entry.value for entry in verify_results(self.dr, repo).known(view) if entry.name in set(Depth)
+            entry.name: entry.value
+            for entry in verify_results(self.dr, repo).read_local(view)
+            if entry.name in set(Depth)
         }
         hint = f"run `dwctl backup verify {repo} --depth content`"
         if any(result.outcome is not Outcome.SUCCESSFUL for result in results.values()):

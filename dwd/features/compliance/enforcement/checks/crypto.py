@@ -14,14 +14,14 @@ from dwd.base.formats.compliance import CheckFinding, CheckId, NotRefused, Scope
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, NodeId, Stamp
 from dwd.features.compliance.classification.crypto import KEY_TOO_OLD, RENEWALS, Age, KeyAges
-from dwd.features.compliance.enforcement.checks.classes import refusal
+from dwd.features.compliance.enforcement.checks.classes import expect_refusal
 from dwd.features.compliance.enforcement.core.catalogue import violation
 from dwd.features.compliance.enforcement.self_test_client import NAME
 from dwd.meta.core.control.rows import AccessKeyRow, Standing
-from dwd.net.http.tls import server_context, shakes_hands
-from dwd.net.keys.fips import failed_answers
+from dwd.net.http.tls import accepts_cipher_suites, server_context
+from dwd.net.keys.fips import run_known_answer_tests
 from dwd.net.pki.authority import create_authority
-from dwd.net.pki.credentials import request_certificate
+from dwd.net.pki.credentials import generate_key_and_csr
 
 _WITH_CBC = "ECDHE-ECDSA-AES128-SHA256"
 _WEAK_SIGNATURES = violation(
@@ -40,31 +40,31 @@ class CryptoChecks:
     elsewhere: Callable[[CheckId], CheckFinding | None]
     """Returns a violation of the check that another node has reported about itself."""
 
-    async def weak_signatures(self, _: Scope) -> CheckFinding | None:
+    async def probe_signatures(self, _: Scope) -> CheckFinding | None:
         return _WEAK_SIGNATURES if self.signature_v2 else self.elsewhere(CheckId.ALGORITHMS)
 
-    async def algorithms(self, _: Scope) -> str:
+    async def verify_algorithms(self, _: Scope) -> str:
         return await asyncio.to_thread(self._try_algorithms)
 
-    async def old_keys(self, _: Scope) -> CheckFinding | None:
+    async def probe_key_age(self, _: Scope) -> CheckFinding | None:
         for age in self.ages.oldest():
             if age.too_old:
                 return _too_old(age)
         return self.elsewhere(CheckId.KEY_AGE)
 
-    async def key_age(self, scope: Scope) -> str:
+    async def verify_key_age(self, scope: Scope) -> str:
         key = AccessKeyRow(access_key=NAME, user=NAME, sealed_secret=b"", standing=Standing.ENABLED, created=Stamp(0))
-        with refusal("an access key that is too old", KEY_TOO_OLD):
-            self.ages.require_young(key, scope.bucket)
+        with expect_refusal("an access key that is too old", KEY_TOO_OLD):
+            self.ages.check_key_age(key, scope.bucket)
         unseen = "named keys, the CA and the certificates of HTTP listeners were not checked"
         return f"the authorization check rejected an access key that is too old ({KEY_TOO_OLD}); {unseen}"
 
     def _try_algorithms(self) -> str:
-        if failed := failed_answers():
+        if failed := run_known_answer_tests():
             raise NotRefused(
                 "crypto.known_answers", f"{', '.join(failed)} failed", hint="see `dwctl compliance crypto`"
             )
-        server, csr = server_context(), request_certificate()
+        server, csr = server_context(), generate_key_and_csr()
         certificate = create_authority(self.cluster, clock=self.clock).sign_node(
             csr.request, NodeId(1), clock=self.clock
         )
@@ -74,9 +74,9 @@ class CryptoChecks:
                 server.load_cert_chain(pair)
         except OSError as error:
             raise Unavailable("compliance.no_scratch", f"cannot use a temporary file: {error.strerror}") from error
-        if not shakes_hands(server, TLS_SUITES):
+        if not accepts_cipher_suites(server, TLS_SUITES):
             raise Unavailable("compliance.no_handshake", "the TLS handshake failed even with an allowed cipher suite")
-        if shakes_hands(server, _WITH_CBC):
+        if accepts_cipher_suites(server, _WITH_CBC):
             raise NotRefused(
                 "compliance.not_refused", "a CBC cipher suite was accepted", hint="report this as a dwd bug"
             )

@@ -9,7 +9,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import job_name
 from dwd.base.units import first_few
 from dwd.features.compliance.enforcement.checks.access import read
-from dwd.features.compliance.enforcement.checks.buckets import buckets_of, sample_of
+from dwd.features.compliance.enforcement.checks.buckets import buckets_of, pick_test_bucket
 from dwd.features.compliance.enforcement.checks.plaintext import PlaintextSearch
 from dwd.features.compliance.enforcement.core.catalogue import violation
 from dwd.features.compliance.enforcement.safeguards import OUTLETS, how_to_encrypt
@@ -17,10 +17,10 @@ from dwd.features.compliance.enforcement.self_test_client import NAME, Persona, 
 from dwd.meta.core.control.rows import Encryption
 from dwd.meta.view import ControlView
 from dwd.objects.access.public import ALL_BLOCKED
-from dwd.objects.access.stored_format import stored_block
+from dwd.objects.access.stored_format import read_public_access_block
 from dwd.objects.context import Context
 from dwd.objects.s3client.core.requests import Request
-from dwd.objects.transfer.mirrors import mirrors
+from dwd.objects.transfer.mirrors import list_mirrors
 
 _AFTER_THE_BODY = frozenset({"s3.bad_digest", "objects.precondition_failed", "objects.no_such_key", ""})
 _NOT_ITS_MD5 = "AAAAAAAAAAAAAAAAAAAAAA=="
@@ -32,25 +32,27 @@ class DataChecks:
     objects: Context
     canary: SelfTestClient
 
-    async def tls(self, scope: Scope) -> str:
-        answer = await self.canary.s3(Persona.GRANTED, await sample_of(self.view, scope), read(), plain=True)
+    async def verify_tls(self, scope: Scope) -> str:
+        answer = await self.canary.s3(Persona.GRANTED, await pick_test_bucket(self.view, scope), read(), plain=True)
         return answer.require(CheckId.TLS, "a signed read over plain HTTP")
 
-    async def unencrypted(self, scope: Scope) -> CheckFinding | None:
+    async def probe_encryption(self, scope: Scope) -> CheckFinding | None:
         async for row in buckets_of(self.view, scope):
             if row.at_rest.encryption is Encryption.OFF:
                 return violation(f"encryption is off for bucket {row.name}", how_to_encrypt(row.name))
         return await PlaintextSearch(self.objects).probe(scope)
 
-    async def encryption(self, scope: Scope) -> str:
-        bucket = await sample_of(self.view, scope)
+    async def verify_encryption(self, scope: Scope) -> str:
+        bucket = await pick_test_bucket(self.view, scope)
         answer = await self.canary.call("Keys/SetBucketAtRest", {"name": bucket, "encryption": "off"})
         proof = answer.require(CheckId.ENCRYPTION, "turning encryption off")
         return f"{proof}, and {await PlaintextSearch(self.objects).prove(scope)}"
 
-    async def outlets(self, scope: Scope) -> CheckFinding | None:
+    async def probe_egress(self, scope: Scope) -> CheckFinding | None:
         outward = {
-            mirror.spec.between.here: job_name(mirror.job.job) for mirror in mirrors(self.view) if mirror.spec.outward
+            mirror.spec.between.here: job_name(mirror.job.job)
+            for mirror in list_mirrors(self.view)
+            if mirror.spec.outward
         }
         unknown = None
         async for row in buckets_of(self.view, scope):
@@ -61,20 +63,20 @@ class DataChecks:
             unknown = unknown or self._check_other_regions(row.name)
         return unknown
 
-    async def egress(self, scope: Scope) -> str:
-        bucket, canary = await sample_of(self.view, scope), self.canary
+    async def verify_egress(self, scope: Scope) -> str:
+        bucket, canary = await pick_test_bucket(self.view, scope), self.canary
         mirror = {"kind": "bucket.mirror", "arguments": {"here": bucket, "remote": NAME, "outward": "yes"}}
         share = {"bucket": bucket, "key": self_test_key()}
         unblock = Request(method="DELETE", query=(("publicAccessBlock", ""),))
         _ = (await canary.call("Jobs/StartJob", mirror)).require(CheckId.EGRESS, "a mirror")
         _ = (await canary.call("Browsing/ShareObject", share)).require(CheckId.EGRESS, "creating a share link")
-        with canary.issued(Persona.GRANTED, bucket) as keys:
+        with canary.issue_temporary_keys(Persona.GRANTED, bucket) as keys:
             _ = (await canary.send(keys, bucket, read(), presigned=True)).require(CheckId.EGRESS, "a presigned link")
             answer = await canary.send(keys, bucket, unblock)
         return answer.require(CheckId.EGRESS, "a mirror, a link, or unblocking public access")
 
-    async def validation(self, scope: Scope) -> str:
-        bucket, never = await sample_of(self.view, scope), {"if-match": '"canary"'}
+    async def verify_validation(self, scope: Scope) -> str:
+        bucket, never = await pick_test_bucket(self.view, scope), {"if-match": '"canary"'}
         bare = Request(method="PUT", key=self_test_key(), headers=never, document=b"canary", streams=True)
         wrong = Request(method="PUT", key=bare.key, headers={**never, "content-md5": _NOT_ITS_MD5}, document=b"canary")
         answer = await self.canary.s3(Persona.GRANTED, bucket, bare)
@@ -86,7 +88,7 @@ class DataChecks:
 
     def _find_exposures(self, bucket: str) -> Iterator[CheckFinding]:
         documents = self.view.documents(bucket)
-        if stored_block(documents) != ALL_BLOCKED:
+        if read_public_access_block(documents) != ALL_BLOCKED:
             yield violation(
                 f"{bucket} does not block all public access", "enable all four settings with PutPublicAccessBlock"
             )
@@ -105,7 +107,7 @@ class DataChecks:
         """
         federation = self.view.federation()
         others = [region.name for region in federation.others() if not region.witness] if federation else []
-        if not others or not self.view.shared_bucket(bucket):
+        if not others or not self.view.shared_bucket_id(bucket):
             return None
         why = f"{bucket} is also served in {first_few(others)}, and this region cannot verify enforcement there"
         return CheckFinding(state=State.NOT_ASSESSED, why=why, hint="enable the framework in every region")

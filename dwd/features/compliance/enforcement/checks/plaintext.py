@@ -21,7 +21,7 @@ from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.core.shard.column_scan.queries import ObjectFact, ScanObjects
 from dwd.meta.core.shard.ranges import LAST
 from dwd.meta.range_scan import next_page
-from dwd.meta.records import Kept, Records, until_uncontended
+from dwd.meta.records import Kept, Records, retry_on_conflict
 from dwd.net.keys.data_keys import FORMAT, Scheme
 from dwd.objects.context import Context
 
@@ -40,7 +40,7 @@ class PlaintextSearch:
 
     async def probe(self, scope: Scope) -> CheckFinding | None:
         """Advances a running search by one step. Without one, it makes no remote call."""
-        known = self._records().known(self.objects.meta.view, folder_of(scope))
+        known = self._records().read_local(self.objects.meta.view, folder_of(scope))
         if not known or not known[0].value.is_running:
             return None
         search = await self._advance(scope, begin=False)
@@ -65,14 +65,14 @@ class PlaintextSearch:
             record: Kept[Search] | None = await records.find(name)
             old, now_ms = record.value if record else Search(), self.objects.clock.unix_ms()
             is_due = old.clean_steps <= 1 or not 0 <= now_ms - old.clean_ms < REPEAT_MS
-            search = old.begun(now_ms) if begin and is_due and not old.is_running else old
+            search = old.mark_started(now_ms) if begin and is_due and not old.is_running else old
             if search.is_running:
                 search = await self._step(scope, search)
             if search != old:
                 await records.put(name, search, expected=record.revision if record else ABSENT)
             return search
 
-        return await until_uncontended(f"{SEARCHES}/{name}", attempt)
+        return await retry_on_conflict(f"{SEARCHES}/{name}", attempt)
 
     async def _step(self, scope: Scope, search: Search) -> Search:
         """Scans a bounded number of pages. It stops before a page with plaintext, so the next step rechecks it."""
@@ -98,7 +98,7 @@ class PlaintextSearch:
                 if any(plain in column for column in page.columns for plain in _PLAIN):
                     return replace(search, found=True, clean_ms=0)
                 pages, search = pages + 1, replace(search, rows=search.rows + page.rows)
-        return search.ended()
+        return search.mark_finished()
 
     def _records(self) -> Records[Search]:
         return Records(SEARCHES, Search, meta=self.objects.meta, clock=self.objects.clock)

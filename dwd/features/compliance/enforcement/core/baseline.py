@@ -27,11 +27,13 @@ class Baseline:
         return {key: value.text for key, value in self.values.items()}
 
 
-def taken(rows: Iterable[SettingRow], version: int) -> Baseline:
+def make_baseline(rows: Iterable[SettingRow], version: int) -> Baseline:
     return Baseline(version=version, values={row.name: Value(text=row.value, changed=row.changed) for row in rows})
 
 
-def advanced(baseline: Baseline, history: SettingsHistory, is_orphan: Callable[[str, Stamp], bool]) -> Baseline | None:
+def advance_baseline(
+    baseline: Baseline, history: SettingsHistory, is_orphan: Callable[[str, Stamp], bool]
+) -> Baseline | None:
     """Applies the history to the baseline. Returns None if the history is incomplete.
 
     Deleting a node or bucket removes its overrides without a history entry, so `is_orphan` identifies those.
@@ -44,6 +46,6 @@ def advanced(baseline: Baseline, history: SettingsHistory, is_orphan: Callable[[
     return Baseline(version=history.version, values=live)
 
 
-def differing(expected: Mapping[str, str], stored: Mapping[str, str]) -> list[str]:
+def find_changed_keys(expected: Mapping[str, str], stored: Mapping[str, str]) -> list[str]:
     """Returns the keys that were added, changed or removed."""
     return sorted(key for key in expected.keys() | stored.keys() if expected.get(key) != stored.get(key))

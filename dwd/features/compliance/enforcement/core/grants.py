@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
-from dwd.base.escaping import shell_word
+from dwd.base.escaping import quote_for_shell
 from dwd.base.formats.compliance import CheckId, Framework
 from dwd.base.frozen import frozen
 from dwd.base.units import DAY_MS, first_few
@@ -139,7 +139,7 @@ def choose(need: Need, grants: Sequence[Grant], emergencies: Callable[[], Sequen
         where = "in the header x-dwd-purpose (psql: SET dwd.purpose; dwctl sql: --purpose)"
         hint = f"send one of {purposes} {where}, or use a key that was assigned for it"
         raise refusal(CheckId.PURPOSE, Framework.HIPAA, f"{need.person} {why}", hint=hint)
-    ask = f"ask an admin to run `dwctl compliance grant add {shell_word(need.person)} --bucket {need.bucket} ...`"
+    ask = f"ask an admin to run `dwctl compliance grant add {quote_for_shell(need.person)} --bucket {need.bucket} ...`"
     if held:
         have = first_few((f"{grant.role} of {grant.prefix or 'all keys'}" for grant in held), 3)
         what = f"{need.person} is {have}, and is not allowed to {need.effect} this"

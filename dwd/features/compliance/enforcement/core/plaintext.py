@@ -30,8 +30,8 @@ class Search:
     def is_running(self) -> bool:
         return self.began_ms > 0
 
-    def begun(self, now_ms: int) -> Search:
+    def mark_started(self, now_ms: int) -> Search:
         return replace(self, began_ms=now_ms)
 
-    def ended(self) -> Search:
+    def mark_finished(self) -> Search:
         return Search(clean_ms=self.began_ms, clean_rows=self.rows, clean_steps=self.steps + 1)

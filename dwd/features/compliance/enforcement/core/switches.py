@@ -32,10 +32,10 @@ class Switches:
     def frameworks(self, bucket: str) -> frozenset[Framework]:
         return frozenset(scope.framework for scope in self.scopes if scope.bucket in {"", bucket})
 
-    def guard(self, bucket: str) -> Guard:
+    def checks_for(self, bucket: str) -> Guard:
         return self._buckets.get(bucket, self.cluster)
 
-    def asking(self, check: CheckId) -> Iterable[Scope]:
+    def scopes_requiring(self, check: CheckId) -> Iterable[Scope]:
         """Yields the scopes whose frameworks ask for a check."""
         return (scope for scope in self.scopes if check in checks_of(scope.framework))
 
@@ -50,7 +50,7 @@ def refusal(check: CheckId, framework: Framework | None, what: str, *, hint: str
     return PermissionDenied(REFUSAL + check, f"{control}: {what}", hint=hint, check=check.value)
 
 
-def place_of(scope: Scope) -> str:
+def describe_scope(scope: Scope) -> str:
     return f"bucket {scope.bucket}" if scope.bucket else "the cluster"
 
 

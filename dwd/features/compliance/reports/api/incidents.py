@@ -10,7 +10,7 @@ import grpc
 
 from dwd.base import subjects
 from dwd.base.errors import InvalidArgument
-from dwd.base.escaping import visible
+from dwd.base.escaping import escape_invisible
 from dwd.base.work import collect
 from dwd.features.alerting.engine.core.events import subjects_of, summary
 from dwd.features.alerting.engine.core.values import Alert
@@ -21,7 +21,7 @@ from dwd.features.context import FeatureContext
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import incidents_pb2 as pb
 from dwd.pb.admin.v1 import incidents_pb2_grpc
-from dwd.runtime.turns import in_turns
+from dwd.runtime.turns import run_in_steps
 
 Context = grpc.aio.ServicerContext[Any, Any]
 LISTED_MAX = 1_000
@@ -36,7 +36,7 @@ class IncidentsServicer(incidents_pb2_grpc.IncidentsServicer):
     async def OpenIncident(self, request: pb.OpenIncidentRequest, context: Context) -> pb.IncidentInfo:
         title, severity, began_ms = request.title, request.severity, request.began_unix_ms
         if alerts := await self._find_alerts(request.alerts):
-            text = visible(summary(alerts[0], alert_service(self._context).config().rules).replace("\n", " "))
+            text = escape_invisible(summary(alerts[0], alert_service(self._context).config().rules).replace("\n", " "))
             title = title or text[:TITLE_CHARACTERS_MAX]
             severity = severity or _SEVERITY_OF_ALERTS[max(alert.severity for alert in alerts).name]
             began_ms = began_ms or min(self._context.clock.unix_ms(), *(alert.since_unix_ms for alert in alerts))
@@ -59,7 +59,7 @@ class IncidentsServicer(incidents_pb2_grpc.IncidentsServicer):
 
     async def ListIncidents(self, request: pb.ListIncidentsRequest, context: Context) -> pb.ListIncidentsReply:
         incidents, more = await self._incidents.latest(LISTED_MAX, closed=request.all)
-        return pb.ListIncidentsReply(incidents=await in_turns(collect(map(_to_message, incidents), 100)), more=more)
+        return pb.ListIncidentsReply(incidents=await run_in_steps(collect(map(_to_message, incidents), 100)), more=more)
 
     async def GetIncident(self, request: pb.GetIncidentRequest, context: Context) -> pb.GetIncidentReply:
         incident, timeline = await self._incidents.show(request.id)

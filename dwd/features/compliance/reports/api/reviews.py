@@ -29,7 +29,9 @@ class AccessReviewsServicer(reviews_pb2_grpc.AccessReviewsServicer):
         name = request.review or next(
             (candidate.id for candidate in await self._reviews.history() if candidate.stage is Stage.OPEN), ""
         )
-        review, entries = await self._reviews.show(name) if name else (None, await self._reviews.holders.with_rights())
+        review, entries = (
+            await self._reviews.show(name) if name else (None, await self._reviews.holders.list_all_access())
+        )
         return _build_page(review, entries[request.skip :])
 
     async def ListAccessReviews(

@@ -15,7 +15,7 @@ from dwd.base.errors import Busy, InvalidArgument
 from dwd.base.formats.compliance import Framework, Scope
 from dwd.base.formats.signed_reports import FORMS
 from dwd.features.compliance.reports.builder import reports
-from dwd.features.compliance.reports.builder.reports import package
+from dwd.features.compliance.reports.builder.reports import stream_evidence_package
 from dwd.features.compliance.reports.core.report import Origin, period_of
 from dwd.features.context import FeatureContext
 from dwd.net.rpc.guard import peer_of
@@ -65,7 +65,9 @@ class AttestationServicer(attestation_pb2_grpc.AttestationServicer):
         origin = self._build_origin(context)
         period = period_of(request.from_unix_ms, request.to_unix_ms, now_ms=origin.made_unix_ms)
         with self._reserve_package_slot():
-            async with aclosing(package(self._context, frameworks, period, origin, self._reporting)) as pieces:
+            async with aclosing(
+                stream_evidence_package(self._context, frameworks, period, origin, self._reporting)
+            ) as pieces:
                 async for piece in pieces:
                     yield pb.EvidencePiece(data=piece)
 

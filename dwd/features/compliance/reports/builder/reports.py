@@ -16,21 +16,21 @@ from dwd.base.formats.audit.records import Record
 from dwd.base.formats.compliance import Framework, Scope
 from dwd.base.formats.evidence_packages import TRAIL
 from dwd.base.formats.signed_reports import FORMS, with_awaited_signature
-from dwd.base.reports.bodies import body_of
+from dwd.base.reports.bodies import render_report_body
 from dwd.base.units import first_few, format_time
 from dwd.features.audit.recording.core.queries import Query
 from dwd.features.audit.retention.exports import export
 from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.compliance.enforcement.check_store import CheckStore
-from dwd.features.compliance.enforcement.core.switches import place_of
+from dwd.features.compliance.enforcement.core.switches import describe_scope
 from dwd.features.compliance.reports.builder.audited_history import audited_history
 from dwd.features.compliance.reports.builder.sources import SOURCES
 from dwd.features.compliance.reports.core.assessment import assessment_of, report_of
 from dwd.features.compliance.reports.core.controls import Evidence
-from dwd.features.compliance.reports.core.forms import sheet_of
+from dwd.features.compliance.reports.core.forms import lay_out_report
 from dwd.features.compliance.reports.core.report import NOTICE, Assessment, Origin, Period, Report, Sample
-from dwd.features.compliance.reports.library import library
-from dwd.features.compliance.reports.package_writer import Member, member_of, packed
+from dwd.features.compliance.reports.library import load_control_library
+from dwd.features.compliance.reports.package_writer import Member, member_of, stream_zip_package
 from dwd.features.context import FeatureContext
 
 SAMPLES = 3
@@ -43,8 +43,10 @@ async def assess(context: FeatureContext, scope: Scope) -> Assessment:
     """Returns the current status of the controls."""
     store = CheckStore(meta=context.meta, clock=context.clock)
     enabled = [status.scope.bucket for status in await store.statuses(f"{scope.framework}/")]
-    catalogues = await asyncio.to_thread(library)
-    return assessment_of(catalogues, scope.framework, _describe_scope(scope, enabled), await store.standings(scope))
+    catalogues = await asyncio.to_thread(load_control_library)
+    return assessment_of(
+        catalogues, scope.framework, _describe_scope(scope, enabled), await store.read_check_statuses(scope)
+    )
 
 
 async def report(context: FeatureContext, scope: Scope, period: Period, origin: Origin) -> Report:
@@ -65,7 +67,7 @@ async def signed_file(context: FeatureContext, made: Report, form: str) -> bytes
     """
     reader = retention_context(context).history.reader
     signer = (await reader.public_key()).hex()
-    body = await asyncio.to_thread(lambda: body_of(made, sheet_of(made, signer), form, signer))
+    body = await asyncio.to_thread(lambda: render_report_body(made, lay_out_report(made, signer), form, signer))
     return await with_awaited_signature(body, form, reader.sign)
 
 
@@ -88,14 +90,14 @@ async def _list_late_scopes(store: CheckStore, scope: Scope, period: Period) -> 
         for enabled_scope in ([scope] if scope in scopes else scopes)
     }
     return [
-        f"{place_of(enabled_scope)} (from {format_time(enabled_ms)})"
+        f"{describe_scope(enabled_scope)} (from {format_time(enabled_ms)})"
         for enabled_scope, enabled_ms in since.items()
         if enabled_ms > period.from_unix_ms
     ]
 
 
 async def _samples(context: FeatureContext, name: str, scope: Scope, period: Period) -> tuple[Sample, ...]:
-    evidence, samples = library().evidence[name], list[Sample]()
+    evidence, samples = load_control_library().evidence[name], list[Sample]()
     try:
         async with asyncio.timeout(SEARCH_SECONDS):
             if evidence.query:
@@ -135,14 +137,14 @@ def _to_sample(record: Record) -> Sample:
     return Sample(unix_ms=event.at_ms, text=f"record {record.sequence}, {what}: {event.outcome}{code}")
 
 
-async def package(
+async def stream_evidence_package(
     context: FeatureContext, frameworks: Sequence[Framework], period: Period, origin: Origin, reporting: asyncio.Lock
 ) -> AsyncGenerator[bytes, None]:
     """Yields the evidence package as a zip file. A failing source ends the stream, so a partial package is unsigned.
 
     `reporting` is held while a report is built, but not while the client downloads it.
     """
-    reader, catalogues = retention_context(context).history.reader, await asyncio.to_thread(library)
+    reader, catalogues = retention_context(context).history.reader, await asyncio.to_thread(load_control_library)
     heading = {
         "notice": NOTICE,
         "origin": asdict(origin),
@@ -155,7 +157,7 @@ async def package(
         },
     }
     members = _generate_members(context, frameworks, period, origin, reporting)
-    async with aclosing(packed(members, heading, reader.sign, unix_ms=origin.made_unix_ms)) as pieces:
+    async with aclosing(stream_zip_package(members, heading, reader.sign, unix_ms=origin.made_unix_ms)) as pieces:
         async for piece in pieces:
             yield piece
 
@@ -165,7 +167,7 @@ async def _generate_members(
 ) -> AsyncIterator[Member]:
     yield Member(name=TRAIL, content=partial(_audit, context, period))
     for name, source in SOURCES.items():
-        async for member in source(context, period, library().evidence[name].path):
+        async for member in source(context, period, load_control_library().evidence[name].path):
             yield member
     for framework in frameworks:
         async with reporting:

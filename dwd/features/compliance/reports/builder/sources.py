@@ -62,7 +62,9 @@ async def _collect_check_history(context: FeatureContext, period: Period, path: 
 
 async def _collect_settings(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
     snapshot = await read_snapshot(context)
-    rows = [(at_ms, row) for row in reversed(snapshot.changes) if period.touches(at_ms := stamp_ms(row.changed), at_ms)]
+    rows = [
+        (at_ms, row) for row in reversed(snapshot.changes) if period.overlaps(at_ms := stamp_ms(row.changed), at_ms)
+    ]
     changes = [{**asdict(row), "changed": at_ms} for at_ms, row in rows]
     document = {"now": snapshot.texts(), "oldest_version": snapshot.oldest, "changes": changes}
     samples = (
@@ -85,7 +87,7 @@ async def _collect_availability(context: FeatureContext, period: Period, path: s
     months = MonthlyReports(context.meta, context.clock)
     for month in await months.names():
         report, _ = await months.stored(month)
-        if report and period.touches(report.period.start * 1000, report.period.end * 1000 - 1):
+        if report and period.overlaps(report.period.start * 1000, report.period.end * 1000 - 1):
             sample = Sample(unix_ms=report.period.end * 1000, text=f"the report for {month}")
             yield _build_json_member(f"{path}{month}.json", partial(_return_value, report), sample)
 
@@ -93,7 +95,7 @@ async def _collect_availability(context: FeatureContext, period: Period, path: s
 async def _collect_drills(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
     for scenario in SCENARIO_INFO:
         for report in await Archive(dr_context(context)).history(scenario):
-            if period.touches(report.began_unix_ms, max(report.began_unix_ms, report.ended_unix_ms)):
+            if period.overlaps(report.began_unix_ms, max(report.began_unix_ms, report.ended_unix_ms)):
                 sample = Sample(unix_ms=report.began_unix_ms, text=f"{report.job} {scenario}: {report.result}")
                 yield _build_json_member(f"{path}{report.job}.json", partial(_return_value, report), sample)
 
@@ -104,7 +106,7 @@ async def _collect_reviews(context: FeatureContext, period: Period, path: str) -
         return {"review": review, "entries": entries}
 
     for summary in await reviews_of(context).history():
-        if period.touches(
+        if period.overlaps(
             summary.opened_unix_ms, period.to_unix_ms if summary.stage is Stage.OPEN else summary.ended_unix_ms
         ):
             text = f"{summary.id} of {counted(summary.holders, 'holder')} by {summary.by}: {summary.stage}"
@@ -128,7 +130,7 @@ async def _collect_incidents(context: FeatureContext, period: Period, path: str)
         }
 
     async for summary in incidents.each(closed=True):
-        if period.touches(
+        if period.overlaps(
             summary.began_unix_ms, summary.updated_unix_ms if summary.status == CLOSED else period.to_unix_ms
         ):
             sample = Sample(
@@ -140,7 +142,7 @@ async def _collect_incidents(context: FeatureContext, period: Period, path: str)
 
 async def _collect_disposals(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
     async for certificate in Certificates(context.meta, context.clock).each():
-        if period.touches(certificate.issued_unix_ms, certificate.issued_unix_ms):
+        if period.overlaps(certificate.issued_unix_ms, certificate.issued_unix_ms):
             sample = Sample(unix_ms=certificate.issued_unix_ms, text=f"the certificate of {certificate.job}")
             yield member_of(f"{path}{certificate.job}.json", certificate.file, sample)
 

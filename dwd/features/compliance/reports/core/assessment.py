@@ -72,7 +72,7 @@ def report_of(
     origin: Origin,
 ) -> Report:
     """Returns the results of the controls over the period."""
-    spans = {result.check: list(covering(history.get(result.check, ()), period)) for result in now.checks}
+    spans = {result.check: list(clip_and_fill_gaps(history.get(result.check, ()), period)) for result in now.checks}
     checks = {result.check: _assess_over_period(result, spans[result.check], period) for result in now.checks}
     controls = tuple(
         replace(
@@ -83,7 +83,7 @@ def report_of(
         for result in now.controls
     )
     evidence = tuple(replace(result, samples=samples.get(result.name, ())) for result in now.evidence)
-    gaps = joined(span for check_spans in spans.values() for span in check_spans if span.gap)
+    gaps = merge_periods(span for check_spans in spans.values() for span in check_spans if span.gap)
     longest = sorted(gaps, key=lambda gap: gap.length_ms)[-LISTED_MAX:]
     return Report(
         origin=origin,
@@ -123,7 +123,7 @@ def _combine_statuses(check_ids: Iterable[CheckId], checks: Mapping[CheckId, Che
     return status_of_control([checks[check].status for check in check_ids])
 
 
-def covering(spans: Iterable[StatePeriod], period: Period) -> Iterator[StatePeriod]:
+def clip_and_fill_gaps(spans: Iterable[StatePeriod], period: Period) -> Iterator[StatePeriod]:
     """Yields the sorted state periods, clipped to `period`, and fills the holes between them with gaps."""
     reached = period.from_unix_ms
     for span in spans:
@@ -159,7 +159,7 @@ def period_result(spans: Sequence[StatePeriod], period: Period) -> PeriodResult:
     return PeriodResult(
         state=max((span.state for span in spans), key=_RANK, default=State.NOT_ASSESSED),
         enforced_share=(applied - lapsed) / period.length_ms,
-        violations=len(joined(span for span in spans if span.state is State.VIOLATED)),
+        violations=len(merge_periods(span for span in spans if span.state is State.VIOLATED)),
     )
 
 
@@ -177,7 +177,7 @@ def exceptions_of(spans: Sequence[StatePeriod]) -> tuple[tuple[Lapse, ...], int]
     return tuple(lapses), len(lapsed) - len(listed)
 
 
-def joined(spans: Iterable[StatePeriod]) -> list[Period]:
+def merge_periods(spans: Iterable[StatePeriod]) -> list[Period]:
     """Returns the union of the periods, in order."""
     periods: list[Period] = []
     for span in sorted(spans, key=lambda span: span.from_ms):
@@ -189,7 +189,7 @@ def joined(spans: Iterable[StatePeriod]) -> list[Period]:
 
 
 def _sum_covered_ms(spans: Iterable[StatePeriod]) -> int:
-    return sum(period.length_ms for period in joined(spans))
+    return sum(period.length_ms for period in merge_periods(spans))
 
 
 def _fill_gap(start: int, end: int) -> Iterator[StatePeriod]:

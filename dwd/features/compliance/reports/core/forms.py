@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from itertools import groupby
 
-from dwd.base.formats.compliance import Framework, State, state_words
+from dwd.base.formats.compliance import Framework, State, format_check_state
 from dwd.base.frozen import frozen
 from dwd.base.reports.sheet import Section, Sheet
 from dwd.base.units import counted, format_time, percent_down, time_left
@@ -44,7 +44,7 @@ class _Form:
     to_complete: tuple[str, ...]
 
 
-def sheet_of(report: Report, signer: str) -> Sheet:
+def lay_out_report(report: Report, signer: str) -> Sheet:
     assessment = report.assessment
     form = _FORMS[assessment.framework]
     return Sheet(
@@ -188,7 +188,7 @@ def _format_finding(result: ControlResult, form: _Form, framework: Framework) ->
         return _YOURS, _join_lines(control.offered.replace("`", ""), evidence)
     state = result.course.state if framework is Framework.SOC2 else result.status.state
     return form.words[state], _join_lines(
-        f"At the end: {state_words(result.status.state, result.status.since_unix_ms, result.status.why)}.",
+        f"At the end: {format_check_state(result.status.state, result.status.since_unix_ms, result.status.why)}.",
         f"Over the period: {_describe_period_result(result.course)}.",
         f"Checks: {', '.join(control.checks)}.",
         evidence,

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.frozen import frozen
-from dwd.base.remarks import kept_remark, without_secrets
+from dwd.base.remarks import sanitize_remark, without_secrets
 from dwd.base.units import first_few
 
 SEVERITIES = ("low", "medium", "high", "critical")
@@ -72,7 +72,7 @@ class Change:
     about: tuple[str, ...] = ()
 
 
-def changed(
+def apply_incident_change(
     incident: Incident, timeline: Timeline, change: Change, *, by: str, now_ms: int
 ) -> tuple[Incident, Timeline]:
     """Returns the updated incident, and its timeline with a note of the change. Raises InvalidArgument, Conflict."""
@@ -104,7 +104,7 @@ def with_events(timeline: Timeline, events: Iterable[TimelineEntry]) -> Timeline
 
 def check_line(text: str, what: str, most: int = TEXT_CHARACTERS_MAX) -> str:
     """Validates the text and returns it in the form to store. Raises InvalidArgument."""
-    return kept_remark(text, "compliance.text", what, most=most)
+    return sanitize_remark(text, "compliance.text", what, most=most)
 
 
 def _check(incident: Incident, timeline: Timeline, change: Change) -> None:

@@ -23,7 +23,7 @@ class Period:
     def length_ms(self) -> int:
         return self.to_unix_ms - self.from_unix_ms
 
-    def touches(self, first_ms: int, last_ms: int) -> bool:
+    def overlaps(self, first_ms: int, last_ms: int) -> bool:
         return first_ms < self.to_unix_ms and last_ms >= self.from_unix_ms
 
     def __str__(self) -> str:

@@ -97,7 +97,7 @@ def decisions_when_due(entries: Sequence[Entry], accounts: Iterable[Entry]) -> d
     }
 
 
-def finding_of(reviews: Iterable[Review], *, interval_ms: int, now_ms: int) -> CheckFinding | None:
+def check_review_schedule(reviews: Iterable[Review], *, interval_ms: int, now_ms: int) -> CheckFinding | None:
     """Returns a finding unless access is reviewed on time. `reviews` must be sorted oldest first."""
     last = None
     for review in reviews:

@@ -136,7 +136,7 @@ def clock(facts: Facts) -> Iterator[DoctorFinding]:
 def settings_differ(facts: Facts) -> Iterator[DoctorFinding]:
     for key in ALIKE:
         values = {machine.node: machine.settings[key] or '""' for machine in facts.machines if key in machine.settings}
-        if spread := nodes_by_value(values):
+        if spread := describe_differences(values):
             outlier = min(values, key=lambda node: list(values.values()).count(values[node]))
             yield warning(key, spread, f"dwctl config show {outlier} # fix its dwd.toml and restart it")
 
@@ -154,7 +154,7 @@ def debug_log(facts: Facts) -> Iterator[DoctorFinding]:
             yield advice(machine.node, f'{LOG_LEVEL} is "debug"', command)
 
 
-def nodes_by_value(values: dict[str, str]) -> str:
+def describe_differences(values: dict[str, str]) -> str:
     """Describes which nodes have which value, most common first. Returns "" if all agree."""
     holders: dict[str, list[str]] = defaultdict(list)
     for node, value in values.items():

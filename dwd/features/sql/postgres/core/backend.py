@@ -34,7 +34,7 @@ NO_DATA, SUSPENDED, EMPTY_QUERY = _encode(b"n"), _encode(b"s"), _encode(b"I")
 COPY_DONE = _encode(b"c")
 
 
-def ask_sasl(mechanisms: Sequence[str]) -> bytes:
+def encode_sasl_request(mechanisms: Sequence[str]) -> bytes:
     return _encode(b"R", (10).to_bytes(4), *map(_encode_text, mechanisms), b"\0")
 
 
@@ -46,7 +46,7 @@ def sasl_final(signature: str) -> bytes:
     return _encode(b"R", (12).to_bytes(4), signature.encode())
 
 
-def negotiate(unknown_options: Sequence[str]) -> bytes:
+def encode_negotiation(unknown_options: Sequence[str]) -> bytes:
     """Says that the server speaks version 3.0, and which options of the protocol it does not know."""
     return _encode(b"v", (3 << 16).to_bytes(4), len(unknown_options).to_bytes(4), *map(_encode_text, unknown_options))
 
@@ -59,11 +59,11 @@ def parameter_status(name: str, value: str) -> bytes:
     return _encode(b"S", _encode_text(name), _encode_text(value))
 
 
-def ready(status: bytes) -> bytes:
+def ready_for_query(status: bytes) -> bytes:
     return _encode(b"Z", status)
 
 
-def complete(*words: object) -> bytes:
+def command_complete(*words: object) -> bytes:
     """Encodes CommandComplete. `words` form its tag, such as the verb and the row count."""
     return _encode(b"C", _encode_text(" ".join(map(str, words))))
 

@@ -102,7 +102,7 @@ _FIRST_WORDS = frozenset(
 )
 
 
-def command_at(text: str, start: int) -> tuple[Command, int] | None:
+def parse_command(text: str, start: int) -> tuple[Command, int] | None:
     """Parses the command at `start`, and returns it with the next statement's offset. Returns None for a query."""
     offset = next_statement(text, start)
     if offset == len(text):

@@ -11,9 +11,9 @@ from collections import deque
 from dwd.base.errors import DwError
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import CopyFormat, CopyOptions
-from dwd.features.sql.guard.tokens import Kind, Token, tokens
+from dwd.features.sql.guard.tokens import Kind, Token, tokenize
 from dwd.features.sql.postgres.core.parameters import BOOLEANS
-from dwd.features.sql.postgres.core.settings import accepted
+from dwd.features.sql.postgres.core.settings import validate_setting
 
 CHARACTERS_MAX = 4_096
 
@@ -26,19 +26,19 @@ _ESCAPE = re.compile(r"''|\\(?:([0-7]{1,3})|(?:x([0-9a-fA-F]{1,2})|u(00[0-9a-fA-
 _CONTROLS = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
 
 
-def copy_options(text: str) -> CopyOptions:
+def parse_copy_options(text: str) -> CopyOptions:
     """Parses the options that follow STDOUT. Raises InvalidArgument."""
     if len(text) > CHARACTERS_MAX:
         raise _invalid(f"COPY options can be at most {CHARACTERS_MAX:,} characters long")
     try:
-        given = _parse_options(deque(token for token in tokens(text) if token.kind is not Kind.COMMENT))
+        given = _parse_options(deque(token for token in tokenize(text) if token.kind is not Kind.COMMENT))
         values = {name: option_values[0] for name, option_values in given.items()}
         form, header = CopyFormat(values.get("format", "text").lower()), BOOLEANS[values.get("header", "f").lower()]
     except (LookupError, ValueError):
         raise _invalid("cannot parse the COPY options") from None
     if surplus := given.keys() - _ALLOWED[form] - (set() if header else {"header"}):
         raise _invalid(f"COPY format {form} does not support option {min(surplus)[:64]!r}")
-    accepted("client_encoding", values.get("encoding", "utf8"))
+    validate_setting("client_encoding", values.get("encoding", "utf8"))
     csv, quote = form is CopyFormat.CSV, values.get("quote", '"')
     options = CopyOptions(
         format=form,

@@ -23,7 +23,7 @@ def fetch(command: Command, portal: Portal, cursor: Portal, settings: Mapping[st
     skipped, count = _parse_direction(command, cursor.position - portal.position)
     if sends:
         yield from cursor.use_formats(portal.binary, settings)
-        portal.prepared.require_promised((yield from cursor.start(settings)))
+        portal.prepared.require_described_types((yield from cursor.start(settings)))
     else:
         yield from cursor.start(settings)
     if not portal.position:
@@ -34,7 +34,7 @@ def fetch(command: Command, portal: Portal, cursor: Portal, settings: Mapping[st
     portal.position += taken
     if not (sends or count):
         taken = int(cursor.position > 0 and not cursor.past_end)  # MOVE 0 tells whether the cursor is on a row
-    yield backend.SUSPENDED if suspends and taken == rows_max else backend.complete(command.verb, taken)
+    yield backend.SUSPENDED if suspends and taken == rows_max else backend.command_complete(command.verb, taken)
 
 
 def _parse_direction(command: Command, position: int) -> tuple[int, int]:

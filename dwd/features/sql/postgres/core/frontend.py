@@ -118,12 +118,12 @@ class Inbox:
     def add(self, data: bytes) -> None:
         self._bytes += data
 
-    def opening(self) -> Opening | None:
+    def take_startup_message(self) -> Opening | None:
         """Consumes a startup-phase message, or returns None if it is incomplete. Raises InvalidArgument."""
         content = self._take(0, OPENING_BYTES_MAX)
         return None if content is None else _read_opening(Cursor(content))
 
-    def frame(self, bytes_max: int) -> Frame | None:
+    def take_frame(self, bytes_max: int) -> Frame | None:
         """Consumes the next message, or returns None if it is incomplete.
 
         Raises InvalidArgument for an invalid length, without waiting for the body.
@@ -137,7 +137,7 @@ class Inbox:
             return None
         (length,) = _LENGTH.unpack_from(self._bytes, at)
         if not _LENGTH.size <= length <= bytes_max:
-            raise violation(f"invalid message length {length}: expected 4 to {bytes_max} bytes")
+            raise protocol_error(f"invalid message length {length}: expected 4 to {bytes_max} bytes")
         if len(self._bytes) < at + length:
             return None
         body = bytes(self._bytes[at + _LENGTH.size : at + length])
@@ -153,33 +153,33 @@ class Cursor:
 
     def take(self, size: int) -> bytes:
         if not 0 <= size <= len(self._body) - self._offset:
-            raise violation("a message is truncated")
+            raise protocol_error("a message is truncated")
         self._offset += size
         return self._body[self._offset - size : self._offset]
 
-    def number(self, layout: struct.Struct = _SIGNED) -> int:
+    def read_number(self, layout: struct.Struct = _SIGNED) -> int:
         return int(layout.unpack(self.take(layout.size))[0])
 
     def text(self) -> str:
         raw = self.take(self._body.find(b"\0", self._offset) - self._offset)
         self._offset += 1
-        return utf8(raw)
+        return decode_utf8(raw)
 
-    def value(self) -> bytes | None:
+    def read_value(self) -> bytes | None:
         """Reads a length-prefixed value. A length of -1 means NULL."""
-        size = self.number()
+        size = self.read_number()
         return None if size == -1 else self.take(size)
 
-    def count(self, most: int) -> range:
+    def read_count(self, most: int) -> range:
         """Reads an item count of at most `most`, and returns a range of that length."""
-        count = self.number(_SHORT)
+        count = self.read_number(_SHORT)
         if count > most:
             raise Failure.TOO_LONG.error(f"a message lists {count} parameters or columns; the limit is {most}")
         return range(count)
 
     def end(self) -> None:
         if self._offset != len(self._body):
-            raise violation("a message has extra data after its last field")
+            raise protocol_error("a message has extra data after its last field")
 
 
 def is_known(frame: Frame) -> bool:
@@ -197,43 +197,43 @@ def decode(frame: Frame) -> Message:
     return message
 
 
-def password(frame: Frame) -> str:
+def decode_password(frame: Frame) -> str:
     cursor = Cursor(frame.body)
     word = cursor.text()
     cursor.end()
     return word
 
 
-def sasl_initial(frame: Frame) -> tuple[str, str]:
+def decode_sasl_initial(frame: Frame) -> tuple[str, str]:
     """Returns the mechanism that the client has chosen, and its first message."""
     cursor = Cursor(frame.body)
-    mechanism, first = cursor.text(), cursor.value()
+    mechanism, first = cursor.text(), cursor.read_value()
     cursor.end()
-    return mechanism, utf8(first or b"")
+    return mechanism, decode_utf8(first or b"")
 
 
-def spread(formats: tuple[bool, ...], count: int) -> tuple[bool, ...]:
+def expand_formats(formats: tuple[bool, ...], count: int) -> tuple[bool, ...]:
     """Returns one format for each of `count` parameters or columns. Raises InvalidArgument."""
     if len(formats) <= 1:
         return (formats or (False,)) * count
     if len(formats) != count:
-        raise violation(f"Bind supplies {counted(len(formats), 'format')} for {count} parameters or columns")
+        raise protocol_error(f"Bind supplies {counted(len(formats), 'format')} for {count} parameters or columns")
     return formats
 
 
-def utf8(raw: bytes) -> str:
+def decode_utf8(raw: bytes) -> str:
     try:
         return raw.decode()
     except UnicodeDecodeError:
         raise Failure.INVALID_TEXT.error("the text is not valid UTF-8") from None
 
 
-def violation(message: str) -> DwError:
+def protocol_error(message: str) -> DwError:
     return Failure.PROTOCOL.error(message)
 
 
 def _read_opening(cursor: Cursor) -> Opening:
-    code = cursor.number(_LENGTH)
+    code = cursor.read_number(_LENGTH)
     opening: Opening
     if code in {_SSL, _GSS}:
         opening = EncryptionRequest(tls=code == _SSL)
@@ -251,7 +251,9 @@ def _read_opening(cursor: Cursor) -> Opening:
 
 def _read_parse(cursor: Cursor) -> Parse:
     name, text = cursor.text(), cursor.text()
-    return Parse(name=name, text=text, oids=tuple(cursor.number(_LENGTH) for _ in cursor.count(PARAMETERS_MAX)))
+    return Parse(
+        name=name, text=text, oids=tuple(cursor.read_number(_LENGTH) for _ in cursor.read_count(PARAMETERS_MAX))
+    )
 
 
 def _read_bind(cursor: Cursor) -> Bind:
@@ -259,22 +261,22 @@ def _read_bind(cursor: Cursor) -> Bind:
         portal=cursor.text(),
         statement=cursor.text(),
         binary_values=_read_formats(cursor, PARAMETERS_MAX),
-        values=tuple(cursor.value() for _ in cursor.count(PARAMETERS_MAX)),
+        values=tuple(cursor.read_value() for _ in cursor.read_count(PARAMETERS_MAX)),
         binary_columns=_read_formats(cursor, COLUMNS_MAX),
     )
 
 
 def _read_formats(cursor: Cursor, most: int) -> tuple[bool, ...]:
-    codes = [cursor.number(_SHORT) for _ in cursor.count(most)]
+    codes = [cursor.read_number(_SHORT) for _ in cursor.read_count(most)]
     if any(code > 1 for code in codes):
-        raise violation("a format code must be 0 (text) or 1 (binary)")
+        raise protocol_error("a format code must be 0 (text) or 1 (binary)")
     return tuple(map(bool, codes))
 
 
 def _is_portal(cursor: Cursor) -> bool:
     kind = cursor.take(1)
     if kind not in {b"S", b"P"}:
-        raise violation("Describe and Close must specify a statement (S) or a portal (P)")
+        raise protocol_error("Describe and Close must specify a statement (S) or a portal (P)")
     return kind == b"P"
 
 
@@ -283,6 +285,6 @@ _READERS: Mapping[bytes, Callable[[Cursor], Message]] = {
     b"P": _read_parse,
     b"B": _read_bind,
     b"D": lambda cursor: Describe(is_portal=_is_portal(cursor), name=cursor.text()),
-    b"E": lambda cursor: Execute(portal=cursor.text(), rows_max=max(cursor.number(), 0)),
+    b"E": lambda cursor: Execute(portal=cursor.text(), rows_max=max(cursor.read_number(), 0)),
     b"C": lambda cursor: Close(is_portal=_is_portal(cursor), name=cursor.text()),
 }

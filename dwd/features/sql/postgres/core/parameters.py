@@ -20,8 +20,8 @@ from dwd.base.errors import DwError
 from dwd.base.units import KIB, counted, format_bytes
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import Value
-from dwd.features.sql.core.typed_values import float_of
-from dwd.features.sql.postgres.core.frontend import Bind, Cursor, spread, utf8, violation
+from dwd.features.sql.core.typed_values import parse_float
+from dwd.features.sql.postgres.core.frontend import Bind, Cursor, decode_utf8, expand_formats, protocol_error
 from dwd.features.sql.postgres.core.types import BY_OID, NUMERIC_NEGATIVE, TEXT, PgType
 
 ELEMENTS_MAX, ARRAY_BYTES_MAX = 5_000, 256 * KIB
@@ -38,15 +38,17 @@ _NOT_NUMBERS = {0xC000: "NaN", 0xD000: "Infinity", 0xF000: "-Infinity"}
 _ELEMENT = re.compile(r'\s*+(?:"((?>[^"\\]++|\\.)*+)"\s*+|([^,"{}\\]++))(,|\Z)', re.DOTALL)
 
 
-def values_of(bind: Bind, oids: Sequence[int]) -> dict[str, Value]:
+def decode_parameters(bind: Bind, oids: Sequence[int]) -> dict[str, Value]:
     """Decodes the parameters, keyed by number. Raises InvalidArgument, which never includes a value."""
     if len(bind.values) < len(oids):
-        raise violation(
+        raise protocol_error(
             f"Bind supplies {counted(len(bind.values), 'parameter')}, but the statement requires {len(oids)}"
         )
     values: dict[str, Value] = {}
     room, array_bytes = ELEMENTS_MAX, 0
-    for index, (raw, binary) in enumerate(zip(bind.values, spread(bind.binary_values, len(bind.values)), strict=True)):
+    for index, (raw, binary) in enumerate(
+        zip(bind.values, expand_formats(bind.binary_values, len(bind.values)), strict=True)
+    ):
         oid = oids[index] if index < len(oids) else 0
         if binary and oid and oid not in BY_OID and raw is not None:
             raise Failure.NOT_SUPPORTED.error(f"the type of ${index + 1} is not supported", hint="send it as text")
@@ -60,7 +62,7 @@ def values_of(bind: Bind, oids: Sequence[int]) -> dict[str, Value]:
                 if raw is None
                 else _decode_binary(raw, kind, room)
                 if binary
-                else _decode_text(utf8(raw), kind, room)
+                else _decode_text(decode_utf8(raw), kind, room)
             )
         except (ValueError, KeyError, ArithmeticError, struct.error):
             hint = "check the value; arrays must be one-dimensional"
@@ -70,7 +72,7 @@ def values_of(bind: Bind, oids: Sequence[int]) -> dict[str, Value]:
     return values
 
 
-def elements_of(text: str, room: int = ELEMENTS_MAX) -> list[str | None]:
+def parse_array(text: str, room: int = ELEMENTS_MAX) -> list[str | None]:
     """Reads an array of one dimension, such as {a,"b c",NULL}. Raises ValueError, and InvalidArgument if it is long."""
     text = text.strip()
     if not (text.startswith("{") and text.endswith("}")):
@@ -95,7 +97,7 @@ def elements_of(text: str, room: int = ELEMENTS_MAX) -> list[str | None]:
 
 def _decode_text(text: str, kind: PgType, room: int) -> Value:
     if kind.element is not None:
-        return tuple(None if item is None else _decode_text(item, kind.element, 0) for item in elements_of(text, room))
+        return tuple(None if item is None else _decode_text(item, kind.element, 0) for item in parse_array(text, room))
     if kind.category == "N" and len(text) > NUMBER_CHARACTERS_MAX:
         raise ValueError("the number is too long")
     return _FROM_TEXT.get(kind.name, str)(text)
@@ -104,18 +106,18 @@ def _decode_text(text: str, kind: PgType, room: int) -> Value:
 def _decode_binary(raw: bytes, kind: PgType, room: int) -> Value:
     if kind.element is None:
         if kind.name not in _FROM_BINARY:
-            return utf8(raw)
+            return decode_utf8(raw)
         if kind.size > 0 and len(raw) != kind.size:
             raise ValueError("the value has the wrong size")
         return _FROM_BINARY[kind.name](raw)
     cursor = Cursor(raw)
-    dimensions, _, _ = cursor.number(), cursor.number(), cursor.number()
+    dimensions, _, _ = cursor.read_number(), cursor.read_number(), cursor.read_number()
     if dimensions not in {0, 1}:
         raise ValueError("the array has several dimensions")
-    count, _ = (cursor.number(), cursor.number()) if dimensions else (0, 0)
+    count, _ = (cursor.read_number(), cursor.read_number()) if dimensions else (0, 0)
     if count > room:
         raise _array_limit_error()
-    elements = [cursor.value() for _ in range(count)]
+    elements = [cursor.read_value() for _ in range(count)]
     cursor.end()
     return tuple(None if item is None else _decode_binary(item, kind.element, 0) for item in elements)
 
@@ -174,7 +176,7 @@ _FROM_TEXT: Mapping[str, Callable[[str], Value]] = {
     "bool": lambda text: BOOLEANS[text.strip().lower()],
     "bytea": _decode_bytea,
     **dict.fromkeys(("int2", "int4", "int8", "oid"), int),
-    **dict.fromkeys(("float4", "float8"), float_of),
+    **dict.fromkeys(("float4", "float8"), parse_float),
     "numeric": Decimal,
 }
 _FROM_BINARY: Mapping[str, Callable[[bytes], Value]] = {
@@ -191,5 +193,5 @@ _FROM_BINARY: Mapping[str, Callable[[bytes], Value]] = {
     "timestamptz": lambda raw: _decode_date(raw, dt.datetime.resolution, lambda moment: moment),
     "interval": _decode_interval,
     "uuid": bytes.hex,
-    "jsonb": lambda raw: utf8(raw[1:]),
+    "jsonb": lambda raw: decode_utf8(raw[1:]),
 }

@@ -18,7 +18,7 @@ from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import CopyFormat, CopyOptions, Dialect, Encoding, Mode, Statement, Value
 from dwd.features.sql.postgres.core import backend
 from dwd.features.sql.postgres.core.commands import UNLOCK_FUNCTION, Command, Verb
-from dwd.features.sql.postgres.core.frontend import COLUMNS_MAX, spread
+from dwd.features.sql.postgres.core.frontend import COLUMNS_MAX, expand_formats
 from dwd.features.sql.postgres.core.settings import DEFAULTS, SETTINGS, timeout_seconds
 from dwd.features.sql.postgres.core.types import BY_NAME, TEXT, type_of
 
@@ -79,15 +79,17 @@ class Prepared:
         inferred = {parameter.name: BY_NAME.get(parameter.type, TEXT) for parameter in head.parameters}
         self.oids = tuple(oid or inferred.get(str(number), TEXT).oid for number, oid in enumerate(given, 1))
         yield backend.parameter_description(self.oids)
-        yield backend.NO_DATA if self.copy or (self.command and self.text) else self.promise(head.columns, ())
+        yield backend.NO_DATA if self.copy or (self.command and self.text) else self.describe_columns(head.columns, ())
 
-    def promise(self, columns: Sequence[Column], binary: tuple[bool, ...]) -> bytes:
+    def describe_columns(self, columns: Sequence[Column], binary: tuple[bool, ...]) -> bytes:
         """Encodes the description of the columns, and remembers their types in `promised`."""
-        description = backend.row_description(columns, spread(binary, len(columns))) if columns else backend.NO_DATA
+        description = (
+            backend.row_description(columns, expand_formats(binary, len(columns))) if columns else backend.NO_DATA
+        )
         self.promised = _oids(columns)
         return description
 
-    def require_promised(self, columns: Sequence[Column]) -> None:
+    def require_described_types(self, columns: Sequence[Column]) -> None:
         if self.promised not in {None, _oids(columns)}:
             message = "the result types differ from the described types"
             hint = "prepare the statement again, and cast untyped parameters and the columns that come from read($1)"
@@ -141,7 +143,7 @@ class Portal:
         """Returns RowDescription or NoData."""
         if self.prepared.copy:
             return backend.NO_DATA
-        return self.prepared.promise((yield from self.start(settings)), self.binary)
+        return self.prepared.describe_columns((yield from self.start(settings)), self.binary)
 
     def send_rows(self, settings: Mapping[str, str], rows_max: int) -> Steps[None]:
         """Sends all rows, or `rows_max` of them if that is not 0."""
@@ -149,13 +151,15 @@ class Portal:
         if self.prepared.copy:
             yield from self._copy(len(columns), self.prepared.copy)
             return
-        spread(self.binary, len(columns))
-        self.prepared.require_promised(columns)
+        expand_formats(self.binary, len(columns))
+        self.prepared.require_described_types(columns)
         sent, command = (yield from self.take(rows_max or sys.maxsize, send=True)), self.prepared.command
         if rows_max and sent == rows_max:
             yield backend.SUSPENDED
         else:
-            yield backend.complete("SELECT", sent) if command is None else backend.complete(command.verb)
+            yield (
+                backend.command_complete("SELECT", sent) if command is None else backend.command_complete(command.verb)
+            )
 
     def take(self, rows_max: int, *, send: bool) -> Steps[int]:
         """Sends or skips the next rows of a portal that has started, and returns their number."""
@@ -178,7 +182,7 @@ class Portal:
     def use_formats(self, binary: tuple[bool, ...], settings: Mapping[str, str]) -> Steps[None]:
         """Sets the column formats. The worker encodes the rows, so changing formats restarts the query."""
         count = len((yield from self.start(settings)))
-        if spread(binary, count) == spread(self.binary, count):
+        if expand_formats(binary, count) == expand_formats(self.binary, count):
             return
         if self.position:
             hint = "fetch all rows of a cursor as text, or all as binary"
@@ -213,7 +217,7 @@ class Portal:
         while batch := (yield from self._next_batch()):
             yield batch.data
             sent += batch.rows
-        yield backend.COPY_DONE + backend.complete("COPY", sent)
+        yield backend.COPY_DONE + backend.command_complete("COPY", sent)
 
     def _has_rows(self) -> Steps[bool]:
         while not self._left:

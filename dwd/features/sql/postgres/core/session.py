@@ -18,10 +18,10 @@ from dwd.features.sql.postgres.core import backend, frontend
 from dwd.features.sql.postgres.core.commands import Command, Verb
 from dwd.features.sql.postgres.core.cursors import fetch
 from dwd.features.sql.postgres.core.frontend import Bind, Close, Describe, Execute, Frame, Message, Parse, Query
-from dwd.features.sql.postgres.core.parameters import values_of
+from dwd.features.sql.postgres.core.parameters import decode_parameters
 from dwd.features.sql.postgres.core.portals import COMMITTED, INNERMOST, Portal, Prepared, Steps
 from dwd.features.sql.postgres.core.settings import PURPOSE, SETTINGS
-from dwd.features.sql.postgres.core.splitter import statement_at
+from dwd.features.sql.postgres.core.splitter import parse_statement
 from dwd.features.sql.postgres.core.transaction import Status, Transaction
 
 STATEMENTS_MAX = 512
@@ -42,7 +42,7 @@ class Session:
         self._reported: dict[str, str] = {}
         self._skipping = False
 
-    def ready(self) -> bytes:
+    def encode_ready(self) -> bytes:
         """Returns ParameterStatus for each changed setting, followed by ReadyForQuery."""
         current = {entry.name: self._transaction.settings[name] for name, entry in SETTINGS.items() if entry.reported}
         updates = [
@@ -51,12 +51,12 @@ class Session:
             if self._reported.get(name) != value
         ]
         self._reported = current
-        return b"".join(updates) + backend.ready(self._transaction.status.value)
+        return b"".join(updates) + backend.ready_for_query(self._transaction.status.value)
 
     def receive(self, frame: Frame) -> Steps[None]:
         """Answers one message. Raises a DwError only where the connection must end."""
         if not frontend.is_known(frame):
-            raise frontend.violation(f"unexpected message type {frame.kind.hex()}")
+            raise frontend.protocol_error(f"unexpected message type {frame.kind.hex()}")
         if frame.kind == frontend.SYNC:
             self._skipping = False
             yield from self._sync()
@@ -78,7 +78,7 @@ class Session:
         self._transaction.settle()
         if self._transaction.status is Status.IDLE:
             yield from self._end_portals(commit=True)
-        yield self.ready()
+        yield self.encode_ready()
 
     def _answer(self, message: Message, size: int) -> Steps[None]:
         match message:
@@ -108,7 +108,7 @@ class Session:
         self._statements.pop("", None)
         start, queries, purpose = 0, 0, ""
         while True:
-            prepared, end = yield from statement_at(text, start)
+            prepared, end = yield from parse_statement(text, start)
             if start and prepared.command == Command(verb=Verb.EMPTY):
                 break
             self._require_usable(prepared.command)
@@ -135,7 +135,7 @@ class Session:
     def _parse(self, message: Parse, size: int) -> Steps[None]:
         if not message.name:
             self._statements.pop("", None)
-        prepared, end = yield from statement_at(message.text, 0)
+        prepared, end = yield from parse_statement(message.text, 0)
         if end < len(message.text) and prepared.text:
             # The guard refuses and records it.
             prepared, end = Prepared(text=message.text, command=None), len(message.text)
@@ -157,7 +157,7 @@ class Session:
         elif message.portal in self._portals:
             raise Failure.DUPLICATE_PORTAL.error(f"portal {message.portal[:64]!r} already exists")
         self._require_room(len(self._portals), PORTALS_MAX, "portals", size)
-        values = values_of(message, prepared.oids)
+        values = decode_parameters(message, prepared.oids)
         self._portals[message.portal] = Portal(
             prepared=prepared, values=values, binary=message.binary_columns, size=size, cursors=self._list_cursors()
         )
@@ -166,13 +166,15 @@ class Session:
     def _describe_statement(self, prepared: Prepared) -> Steps[None]:
         if cursor := self._find_fetch_cursor(prepared):
             columns = yield from cursor.start(self._transaction.settings)
-            yield backend.parameter_description(prepared.oids) + prepared.promise(columns, ())
+            yield backend.parameter_description(prepared.oids) + prepared.describe_columns(columns, ())
         else:
             yield from prepared.describe(self._transaction.settings)
 
     def _describe_portal(self, portal: Portal) -> Steps[bytes]:
         if cursor := self._find_fetch_cursor(portal.prepared):
-            return portal.prepared.promise((yield from cursor.start(self._transaction.settings)), portal.binary)
+            return portal.prepared.describe_columns(
+                (yield from cursor.start(self._transaction.settings)), portal.binary
+            )
         return (yield from portal.describe(self._transaction.settings))
 
     def _execute(self, portal: Portal, rows_max: int, *, in_script: bool = False) -> Steps[None]:
@@ -189,7 +191,7 @@ class Session:
         elif command.verb is Verb.EMPTY:
             yield backend.EMPTY_QUERY
         else:
-            yield backend.complete((yield from self._run_command(command)))
+            yield backend.command_complete((yield from self._run_command(command)))
 
     def _declare(self, command: Command, portal: Portal) -> Steps[None]:
         if command.name in self._portals:
@@ -205,7 +207,7 @@ class Session:
         )
         yield from cursor.read_ahead(self._transaction.settings)
         cursor.depth = self._transaction.depth
-        yield backend.complete(command.verb)
+        yield backend.command_complete(command.verb)
 
     def _run_command(self, command: Command) -> Steps[str]:
         """Runs a session command and returns its CommandComplete tag."""
@@ -221,7 +223,7 @@ class Session:
             case Verb.COMMIT | Verb.ROLLBACK:
                 return (yield from self._end(command))
             case Verb.SAVEPOINT:
-                transaction.save(name)
+                transaction.add_savepoint(name)
             case Verb.RELEASE:
                 self._release(name)
             case _ if verb is Verb.UNLISTEN or (verb in {Verb.SET, Verb.RESET} and name == "session authorization"):

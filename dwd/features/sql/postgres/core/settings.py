@@ -110,16 +110,16 @@ SETTINGS = {setting.name.lower(): setting for setting in _ALL}
 DEFAULTS: Mapping[str, str] = {name: setting.default for name, setting in SETTINGS.items()}
 
 
-def known(name: str) -> SessionSetting:
+def get_session_setting(name: str) -> SessionSetting:
     """Returns the setting's definition. Raises NotFound."""
     if name not in SETTINGS:
         raise Failure.NO_SUCH_SETTING.error(f"unknown session setting {name[:64]!r}")
     return SETTINGS[name]
 
 
-def accepted(name: str, value: str) -> str:
+def validate_setting(name: str, value: str) -> str:
     """Validates a new value and returns the effective value. Raises NotFound or InvalidArgument."""
-    setting = known(name)
+    setting = get_session_setting(name)
     if not setting.accepts:
         raise Failure.FIXED_SETTING.error(f"{setting.name} cannot be changed")
     if len(value) > VALUE_CHARACTERS_MAX or not re.fullmatch(setting.accepts, value, re.IGNORECASE):
@@ -127,7 +127,7 @@ def accepted(name: str, value: str) -> str:
     return setting.default if setting.constant else value
 
 
-def at_startup(
+def initial_settings(
     parameters: Mapping[str, str],
     time_zones: Mapping[str, str] | None = None,
     *,
@@ -145,7 +145,7 @@ def at_startup(
     zone = (time_zones or {}).get(options.get("timezone", "").lower(), DEFAULTS["timezone"])
     wanted = {INFER_TYPES: "on" if infer_types else "off", DIALECT_SETTING: dialect.value, **options, **given}
     skipped = {"user", "database", "options", "timezone"}
-    chosen = {name: accepted(name, value) for name, value in wanted.items() if name not in skipped}
+    chosen = {name: validate_setting(name, value) for name, value in wanted.items() if name not in skipped}
     return {**DEFAULTS, **chosen, "timezone": zone}
 
 

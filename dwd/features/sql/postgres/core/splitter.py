@@ -11,9 +11,9 @@ from collections.abc import Sequence
 
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import TEXT_BYTES_MAX
-from dwd.features.sql.guard.tokens import Kind, Token, tokens
-from dwd.features.sql.postgres.core.commands import Command, Verb, command_at, next_statement
-from dwd.features.sql.postgres.core.copy_options import copy_options, identifier_of
+from dwd.features.sql.guard.tokens import Kind, Token, tokenize
+from dwd.features.sql.postgres.core.commands import Command, Verb, next_statement, parse_command
+from dwd.features.sql.postgres.core.copy_options import identifier_of, parse_copy_options
 from dwd.features.sql.postgres.core.portals import Prepared, Steps
 
 TOKENS_A_STEP = 32
@@ -28,9 +28,9 @@ _DECLARE = re.compile(
 _COPY = re.compile(r"(?:\( \)|(?P<table>name(?: \. name){0,2})(?P<columns> \( \))?)")
 
 
-def statement_at(text: str, start: int) -> Steps[tuple[Prepared, int]]:
+def parse_statement(text: str, start: int) -> Steps[tuple[Prepared, int]]:
     """Returns the statement that begins at `start`, and where the next one begins."""
-    if parsed := command_at(text, start):
+    if parsed := parse_command(text, start):
         return Prepared(text="", command=parsed[0]), parsed[1]
     text = _slice_padded(text, start, len(text))
     if len(text) > TEXT_BYTES_MAX:
@@ -58,7 +58,7 @@ def _read_outer_tokens(text: str) -> Steps[tuple[list[Token], int]]:
     """Returns the leading top-level tokens of the first statement, including outermost brackets, and where it ends."""
     outer: list[Token] = []
     depth = 0
-    for count, token in enumerate(tokens(text), 1):
+    for count, token in enumerate(tokenize(text), 1):
         if count % TOKENS_A_STEP == 0:
             yield b""
         if token.text == ";" and outer and depth <= 0:
@@ -102,7 +102,7 @@ def _parse_copy(text: str, outer: Sequence[Token]) -> Prepared | None:
         query = " " * outer[0].start + "FROM " + table + " SELECT " + columns
     else:
         query = "FROM".rjust(outer[0].end) + text[outer[0].end : source[-1].end]
-    return Prepared(text=query, command=None, copy=copy_options(text[outer[to + 1].end :]))
+    return Prepared(text=query, command=None, copy=parse_copy_options(text[outer[to + 1].end :]))
 
 
 def _slice_padded(text: str, start: int, end: int) -> str:

@@ -7,7 +7,7 @@ from enum import Enum
 
 from dwd.base.frozen import frozen
 from dwd.features.sql.core.errors import Failure
-from dwd.features.sql.postgres.core.settings import accepted, known
+from dwd.features.sql.postgres.core.settings import get_session_setting, validate_setting
 
 SAVEPOINTS_MAX = 256
 
@@ -48,11 +48,11 @@ class Transaction:
     def set(self, name: str, value: str | None, *, local: bool = False) -> None:
         """Changes a setting. None restores the session's initial value. Raises NotFound or InvalidArgument."""
         if value is None or (name, value.lower()) == ("timezone", "local"):
-            change = {name: self.initial[known(name).name.lower()]}
+            change = {name: self.initial[get_session_setting(name).name.lower()]}
         elif name == "timezone" and value.lower() in self._time_zones:
             change = {name: self._time_zones[value.lower()]}
         else:
-            change = {name: accepted(name, value)}
+            change = {name: validate_setting(name, value)}
         lasting = self._values.lasting
         self._values = _Values(current={**self.settings, **change}, lasting=lasting if local else {**lasting, **change})
 
@@ -75,7 +75,7 @@ class Transaction:
         else:
             self.status = Status.FAILED
 
-    def save(self, name: str) -> None:
+    def add_savepoint(self, name: str) -> None:
         self._require_open()
         if len(self._savepoints) == SAVEPOINTS_MAX:
             raise Failure.TOO_LONG.error(

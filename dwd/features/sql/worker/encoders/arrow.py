@@ -9,8 +9,8 @@ import pyarrow as pa
 from duckdb import DuckDBPyRelation, Expression
 from duckdb.sqltypes import VARCHAR, DuckDBPyType
 
-from dwd.features.sql.worker.encoders.base import columns_of, with_leaves
-from dwd.features.sql.worker.files.expressions import call, choose
+from dwd.features.sql.worker.encoders.base import columns_of, map_leaf_types
+from dwd.features.sql.worker.files.expressions import call, case_when
 
 _AS_TEXT = frozenset({"time with time zone", "bit", "bignum", "enum", "interval"})
 """Types sent as text. Arrow would drop the zone, expose internals, repeat a dictionary, or overflow undetected."""
@@ -58,8 +58,8 @@ class ArrowEncoder:
 def _cast_losslessly(column: Expression, kind: DuckDBPyType) -> Expression:
     if kind.id == "interval":
         refusal = call("error", "an interval is too large for Arrow; cast it to VARCHAR")
-        return choose(call("abs", call("hour", column)) > _HOURS_MAX, refusal, column)
-    portable = with_leaves(kind, _to_portable_type)
+        return case_when(call("abs", call("hour", column)) > _HOURS_MAX, refusal, column)
+    portable = map_leaf_types(kind, _to_portable_type)
     return column if str(portable) == str(kind) else column.cast(portable)
 
 

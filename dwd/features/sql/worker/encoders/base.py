@@ -37,19 +37,19 @@ def columns_of(relation: DuckDBPyRelation) -> list[Expression]:
     return [SQLExpression(f"#{position}") for position in range(1, len(relation.columns) + 1)]
 
 
-def joined(pieces: list[Values], *, null: Values) -> memoryview:
+def join_row_pieces(pieces: list[Values], *, null: Values) -> memoryview:
     """Joins the pieces of each row. Source: Arrow columnar format, "Variable-size Binary Layout"."""
     join: Callable[..., Values] = pc.binary_join_element_wise
     rows = join(*pieces, null[:0], null_handling="replace", null_replacement=null)
     return memoryview(rows.buffers()[2])[: pc.sum(pc.binary_length(rows)).as_py()].cast("B")
 
 
-def with_leaves(kind: DuckDBPyType, replace: Callable[[DuckDBPyType], DuckDBPyType]) -> DuckDBPyType:
+def map_leaf_types(kind: DuckDBPyType, replace: Callable[[DuckDBPyType], DuckDBPyType]) -> DuckDBPyType:
     """Returns a type of the same structure, with `replace` applied to each non-nested type in it."""
     if kind.id not in {"list", "array", "map", "struct", "tuple", "union"}:
         return replace(kind)
     children: list[tuple[str, Any]] = kind.children[1:] if kind.id == "union" else kind.children  # without the tag
-    inner = [(name, with_leaves(child, replace)) for name, child in children if isinstance(child, DuckDBPyType)]
+    inner = [(name, map_leaf_types(child, replace)) for name, child in children if isinstance(child, DuckDBPyType)]
     if all(str(new) == str(old) for (_, new), (_, old) in zip(inner, children, strict=False)):
         return kind
     return _rebuild_type(kind, inner)

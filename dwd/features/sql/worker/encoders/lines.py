@@ -15,7 +15,7 @@ import pyarrow.compute as pc
 from duckdb import DuckDBPyRelation, Expression, FunctionExpression
 from duckdb.sqltypes import DOUBLE, VARCHAR, DuckDBPyType
 
-from dwd.features.sql.worker.encoders.base import Encoded, Values, columns_of, joined, with_leaves
+from dwd.features.sql.worker.encoders.base import Encoded, Values, columns_of, join_row_pieces, map_leaf_types
 
 _TEXTS = frozenset({"varchar", "blob"})
 _ESCAPES = {character: json.dumps(character)[1:-1] for character in ("\\", '"', *map(chr, range(0x20)))}
@@ -42,8 +42,8 @@ class JsonEncoder:
         pieces: list[Values] = []
         for column, is_text in zip(batch.columns, self._texts, strict=True):
             pieces.append("," if pieces else "[")
-            pieces += _quoted(_escape(column), pc.is_valid(column)) if is_text else [finite(column)]
-        return joined([*pieces, "]\n"], null="null")
+            pieces += _quoted(_escape(column), pc.is_valid(column)) if is_text else [quote_non_finite(column)]
+        return join_row_pieces([*pieces, "]\n"], null="null")
 
     def finish(self) -> bytes:
         return b""
@@ -72,8 +72,8 @@ def _as_json(column: Expression, kind: DuckDBPyType) -> Expression:
     if kind.id in _TEXTS:
         return column.cast(VARCHAR)
     # DuckDB would round the numbers inside a JSON value, and write the FLOAT 0.1 as 0.10000000149011612.
-    as_text = with_leaves(kind, lambda leaf: VARCHAR if leaf.id in {"float", "varchar"} else leaf)
-    widened = with_leaves(kind, lambda leaf: {"float": DOUBLE, "varchar": VARCHAR}.get(leaf.id, leaf))
+    as_text = map_leaf_types(kind, lambda leaf: VARCHAR if leaf.id in {"float", "varchar"} else leaf)
+    widened = map_leaf_types(kind, lambda leaf: {"float": DOUBLE, "varchar": VARCHAR}.get(leaf.id, leaf))
     return FunctionExpression("to_json", column if str(as_text) == str(kind) else column.cast(as_text).cast(widened))
 
 
@@ -85,7 +85,7 @@ def _escape(texts: Values) -> Values:
     return texts
 
 
-def finite(values: Values) -> Values:
+def quote_non_finite(values: Values) -> Values:
     """Quotes NaN and Infinity, which DuckDB writes unquoted although JSON forbids that."""
     if not pc.any(pc.match_substring_regex(values, "NaN|Infinity")).as_py():
         return values
@@ -103,7 +103,7 @@ def _join_csv(columns: list[Values], before: Values) -> memoryview:
         special = matches.fill_null(False)
         pieces.append("," if pieces else before)
         pieces += _quoted(pc.replace_substring(column, '"', '""'), special) if pc.any(special).as_py() else [column]
-    return joined([*pieces, "\r\n"], null="")
+    return join_row_pieces([*pieces, "\r\n"], null="")
 
 
 def _quoted(texts: Values, which: Values) -> list[Values]:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from dwd.features.sql.core.catalogue import File
 from dwd.features.sql.core.errors import Failure
-from dwd.features.sql.core.formats import Format, format_named, format_of
+from dwd.features.sql.core.formats import Format, format_of, parse_format
 from dwd.features.sql.core.read_options import checked_options
 from dwd.features.sql.guard.checked import Checked, Read
 from dwd.features.sql.guard.reads import URL_READ
@@ -85,7 +85,7 @@ def _detect_format(read: Read, files: Sequence[File]) -> Format:
     if not files:
         raise Failure.INVALID_READ.error("read() needs at least one pattern", position=read.position)
     if "format" in read.options:
-        requested = format_named(str(read.options["format"]))
+        requested = parse_format(str(read.options["format"]))
         if requested is None:
             raise Failure.INVALID_READ.error("unknown format", hint=_FORMAT_HINT, position=read.position)
         return requested

@@ -62,7 +62,7 @@ def compression_of(path: str, option: str) -> Compression | None:
     )
 
 
-def decompressed(chunks: Iterable[bytes], compression: Compression, path: str) -> Iterator[bytes]:
+def decompress_chunks(chunks: Iterable[bytes], compression: Compression, path: str) -> Iterator[bytes]:
     """Yields the content of all members. Raises sql.invalid_file."""
     member: _Decompressor | None = None
     head, content = b"", bytearray()

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from duckdb import CoalesceOperator, Expression, LambdaExpression, col, sqltype
 from duckdb.sqltypes import DOUBLE, VARCHAR, DuckDBPyType
 
-from dwd.features.sql.worker.files.expressions import call, choose, expression, refusal
+from dwd.features.sql.worker.files.expressions import call, case_when, error_expression, expression
 from dwd.features.sql.worker.files.notations import Notation
 from dwd.features.sql.worker.syntax import inference
 
@@ -34,10 +34,10 @@ class Conversion:
     """Whether an unreadable value becomes NULL instead of failing."""
 
     @property
-    def place(self) -> str:
+    def label(self) -> str:
         return f"column {self.name!r}"
 
-    def checked(self, place: Expression | None = None, cast: Expression | None = None) -> Expression:
+    def build_checked_cast(self, place: Expression | None = None, cast: Expression | None = None) -> Expression:
         """Returns an expression that converts the text, and fails on invalid values unless lenient.
 
         Pass the TRY_CAST result as `cast` if it is available, or DuckDB recomputes it for each use.
@@ -45,13 +45,13 @@ class Conversion:
         if self.type == VARCHAR:
             return self.text
         why, hint = self._explain_failure()
-        failure = refusal(self.place if place is None else place, self.text, why, hint)
-        checked = CoalesceOperator(self._value(), choose(self._is_blank(), None, failure)).cast(self.type)
+        failure = error_expression(self.label if place is None else place, self.text, why, hint)
+        checked = CoalesceOperator(self._value(), case_when(self._is_blank(), None, failure)).cast(self.type)
         if self.lenient:
-            checked = choose(self.is_readable(), checked)
+            checked = case_when(self.is_readable(), checked)
         cast = self.text.try_cast(self.type) if cast is None else cast
         plain = self._is_plain(cast)
-        return checked if plain is None else choose(plain | self.text.isnull(), cast, checked)
+        return checked if plain is None else case_when(plain | self.text.isnull(), cast, checked)
 
     def is_readable(self) -> Expression:
         """Returns the condition for rows that `ignore_errors` keeps, including values that only need a wider type."""
@@ -75,22 +75,22 @@ class Conversion:
         if notation and notation.doubt:
             return expression(None).cast(kind)
         if notation and not self.declared:
-            return notation.value(text, kind)
+            return notation.convert(text, kind)
         if notation and notation.formats:
-            return notation.standard(text).try_cast(kind)
+            return notation.normalize(text).try_cast(kind)
         if notation and (notation.grouping or notation.decimal == ","):
-            text = choose(
-                notation.matches(text), notation.standard(text), choose(call("contains", text, "."), None, text)
+            text = case_when(
+                notation.matches(text), notation.normalize(text), case_when(call("contains", text, "."), None, text)
             )
         value = text.try_cast(kind)
         if kind.id in INTEGERS:
             number = text.try_cast(DOUBLE)
-            return choose(call("trunc", number) != number, None, value)
+            return case_when(call("trunc", number) != number, None, value)
         if zoned := _WITH_ZONE.get(kind.id):  # a plain cast drops an offset, and any word such as PM or EST
             in_utc = call("timezone", "UTC", text.try_cast(sqltype(zoned))).try_cast(kind)
-            value = choose(call("regexp_matches", text, r":.*([-+]| \w)"), in_utc, value)
+            value = case_when(call("regexp_matches", text, r":.*([-+]| \w)"), in_utc, value)
         # A cast reads 01/02/24 as a day of the year 1.
-        return choose(call("regexp_matches", text, r"^ *\d\d?\D"), None, value) if _has_date(kind) else value
+        return case_when(call("regexp_matches", text, r"^ *\d\d?\D"), None, value) if _has_date(kind) else value
 
     def _explain_failure(self) -> tuple[str, str]:
         as_text = f"{self.option} => {{{self.name!r}: 'VARCHAR'}} keeps it as text"
@@ -106,7 +106,7 @@ class Conversion:
         return f"does not fit the type {self.type} inferred from the sampled rows", hint
 
 
-def batches(conversions: Iterable[Conversion]) -> list[list[Conversion]]:
+def group_conversions(conversions: Iterable[Conversion]) -> list[list[Conversion]]:
     """Groups the columns that are converted alike.
 
     The expression of a column takes up to a MiB in each thread, so the columns of a wide table have to share them.
@@ -117,13 +117,13 @@ def batches(conversions: Iterable[Conversion]) -> list[list[Conversion]]:
     return list(alike.values())
 
 
-def checked_list(batch: Sequence[Conversion]) -> Expression:
-    place = call("list_extract", [conversion.place for conversion in batch], col("read#index"))
-    return _for_each(batch, lambda conversion: conversion.checked(place))
+def build_checked_casts(batch: Sequence[Conversion]) -> Expression:
+    place = call("list_extract", [conversion.label for conversion in batch], col("read#index"))
+    return _for_each(batch, lambda conversion: conversion.build_checked_cast(place))
 
 
 def all_readable(conversions: Iterable[Conversion]) -> Expression:
-    lists = (_for_each(batch, Conversion.is_readable) for batch in batches(conversions))
+    lists = (_for_each(batch, Conversion.is_readable) for batch in group_conversions(conversions))
     return ~call("greatest", *(call("list_contains", flags, expression(value=False)) for flags in lists))
 
 

@@ -71,7 +71,7 @@ class _Row:
         return sum(map(bool, self.cells))
 
 
-def examine(data: bytes, path: str, options: Options) -> Head | None:
+def detect_layout(data: bytes, path: str, options: Options) -> Head | None:
     """Detects the layout from the text after any skipped lines. Returns None if blank. Raises sql.invalid_file."""
     lines, stated = data.splitlines(keepends=True), options.get("delim", options.get("sep"))
     text = data.decode(errors="replace")

@@ -20,7 +20,7 @@ from dwd.base.errors import DwError
 from dwd.base.units import KIB, MIB
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.worker.files.reader_errors import LONG_LINE_HINT
-from dwd.features.sql.worker.files.system import in_chunks
+from dwd.features.sql.worker.files.system import split_chunks
 
 LINE_BYTES_MAX = 2_000_000
 """The default of the option max_line_size."""
@@ -97,7 +97,7 @@ class LineNormalizer:
         self._unwanted = re2.compile(rf"\n(?:{line})[\r\n]".encode(), _BYTEWISE)
         self._uniform = re2.compile(f"(?:{field}(?:{delimiter}{field})*{_escape_bytes(newline)})*".encode(), _BYTEWISE)
 
-    def blocks(
+    def normalize_blocks(
         self,
         chunks: Iterable[bytes],
         path: str,
@@ -113,7 +113,7 @@ class LineNormalizer:
         Hazard: DuckDB may report no error for a line that is longer than its buffer, so none must reach it.
         """
         rest = skipped = b""
-        for chunk in chain.from_iterable(map(in_chunks, chunks)):
+        for chunk in chain.from_iterable(map(split_chunks, chunks)):
             data = rest + chunk
             end = self._end_of_rows(data)
             if end:
@@ -169,7 +169,7 @@ class LineNormalizer:
         return self._tokens.sub(lambda token: token[1] or self._newline, rows)
 
 
-def refusing_totals(
+def reject_totals_row(
     blocks: Iterable[bytes], dialect: Dialect, path: str, notify: Callable[[str], None] | None = None
 ) -> Iterator[bytes]:
     """Passes the blocks through. Raises sql.invalid_file if the last row holds totals, which a sum would count twice.
@@ -216,7 +216,7 @@ def _parse_amount(cell: str, decimal: str) -> float:
     return -amount if "-" in cell or "(" in cell else amount
 
 
-def refusing_header(blocks: Iterable[bytes], line: bytes, path: str) -> Iterator[bytes]:
+def reject_repeated_header(blocks: Iterable[bytes], line: bytes, path: str) -> Iterator[bytes]:
     """Passes the blocks through. Raises sql.invalid_file if the header line repeats, as in concatenated files."""
     for block in blocks:
         if block.startswith(line) or b"\n" + line in block:

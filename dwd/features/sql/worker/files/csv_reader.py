@@ -16,15 +16,15 @@ from dwd.features.sql.core.catalogue import File
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.worker.files.compression import CHUNK_BYTES
 from dwd.features.sql.worker.files.conversion import Conversion, all_readable, notations_for
-from dwd.features.sql.worker.files.csv_layout import HEAD_ROWS, Head, Layout, examine
+from dwd.features.sql.worker.files.csv_layout import HEAD_ROWS, Head, Layout, detect_layout
 from dwd.features.sql.worker.files.csv_lines import (
     LINE_BYTES_MAX,
     Dialect,
     LineNormalizer,
-    refusing_header,
-    refusing_totals,
+    reject_repeated_header,
+    reject_totals_row,
 )
-from dwd.features.sql.worker.files.expressions import call, choose, expression, refusal
+from dwd.features.sql.worker.files.expressions import call, case_when, error_expression, expression
 from dwd.features.sql.worker.files.inference import Candidates, NumbersAsText, common_type
 from dwd.features.sql.worker.files.notations import (
     BOOLEANS,
@@ -36,7 +36,7 @@ from dwd.features.sql.worker.files.notations import (
     Notation,
     temporal_notations,
 )
-from dwd.features.sql.worker.files.source import Source, differs_from_sample, unique_names
+from dwd.features.sql.worker.files.source import Source, sample_mismatch_error, unique_names
 
 HEAD_BYTES_MAX = 4 * MIB
 REPEATED_HEADER_BYTES_MAX = 16 * KIB
@@ -67,7 +67,7 @@ def bind_csv(source: Source) -> None:
     types = {
         name: common_type(part.columns[key] for part in groups if key in part.columns) for key, name in names.items()
     }
-    source.publish([group.relation(number, len(groups), types) for number, group in enumerate(groups)])
+    source.create_union_view([group.relation(number, len(groups), types) for number, group in enumerate(groups)])
 
 
 def _group_files(source: Source) -> list[_Group]:
@@ -96,7 +96,7 @@ def _group_files(source: Source) -> list[_Group]:
 
 def _open_file(source: Source, file: File, known: Head | None = None) -> tuple[Head | None, Iterator[bytes]]:
     """Returns a file's head and the text below its header. Reuses `known` if the file starts with its prefix."""
-    chunks, data = _skip_lines(source.text(file), source.options.get("skip", 0)), b""
+    chunks, data = _skip_lines(source.read_text(file), source.options.get("skip", 0)), b""
     head, bytes_max = None, max(HEAD_BYTES_MAX, source.options.get("max_line_size", 0))
     for chunk in chunks:
         data += chunk
@@ -105,13 +105,13 @@ def _open_file(source: Source, file: File, known: Head | None = None) -> tuple[H
             break
         if len(data) >= bytes_max or data.count(b"\n") > HEAD_ROWS:
             whole_lines = data[: data.rfind(b"\n") + 1 or data.rfind(b"\r") + 1 or None]
-            if head := examine(whole_lines, file.path, source.options):
+            if head := detect_layout(whole_lines, file.path, source.options):
                 break
             if len(data) >= bytes_max:
                 raise Failure.INVALID_FILE.error(
                     f"{file.path} starts with too many empty lines", hint="set the skip option"
                 )
-    head = head or examine(data.removesuffix(b"\x1a"), file.path, source.options)
+    head = head or detect_layout(data.removesuffix(b"\x1a"), file.path, source.options)
     return head, chain([data[len(head.prefix) if head else 0 :]], chunks)
 
 
@@ -152,11 +152,13 @@ class _Group:
         self._sorted_positions = source.usage.sorted_positions(source.name)
         inferred = self.columns.keys() - self.declared.keys() if any_type else set()
         # The position of a column is known only when all files are sampled.
-        ordered = inferred if self._sorted_positions else filter(source.usage.orders, inferred)
+        ordered = inferred if self._sorted_positions else filter(source.usage.depends_on_order, inferred)
         self._ordered = {key: NumbersAsText((*numbers, *temporal), source.query.connection) for key in ordered}
         for position, key in enumerate(self.columns, 1):
             # Queries that need no number get +1.5 as text, as in earlier releases.
-            needs_number = key in inferred and (position in self._sorted_positions or source.usage.orders(key))
+            needs_number = key in inferred and (
+                position in self._sorted_positions or source.usage.depends_on_order(key)
+            )
             if needs_number and options.get("decimal_separator", ".") == ".":
                 self.columns[key] = Candidates((*any_type, SIGNED_FRACTION))
 
@@ -172,11 +174,13 @@ class _Group:
             ]
             for key, values in zip(self.columns, zip_longest(*rows, fillvalue=""), strict=False):
                 texts = set(values) - nulls
-                self.columns[key].see(texts, self._source.query.connection)
+                self.columns[key].add_samples(texts, self._source.query.connection)
                 if key in self._ordered:
-                    self._ordered[key].see(texts, DEFERRED_VALUES_MAX // width if self.columns[key].notations else 0)
+                    self._ordered[key].add_samples(
+                        texts, DEFERRED_VALUES_MAX // width if self.columns[key].notations else 0
+                    )
             count, size = count + len(rows), size + len(block)
-            if self._source.is_sampled(count, size):
+            if self._source.is_sample_complete(count, size):
                 break
 
     def settle_decimals(self) -> None:
@@ -200,7 +204,7 @@ class _Group:
                 elif best.decimal == ",":
                     self._leave_undecided(key, position, why)
                 else:
-                    candidates.doubt(why)
+                    candidates.mark_ambiguous(why)
 
     def settle_dotted_dates(self) -> None:
         """Leaves values like 22.04.01 undecided, because they may also be versions."""
@@ -211,8 +215,8 @@ class _Group:
 
     def _leave_undecided(self, key: str, position: int, why: str, option: str = "decimal_separator") -> None:
         """Keeps a column as text. Refuses its values if the query converts, adds or sorts them."""
-        if key in self.declared or position in self._sorted_positions or self._source.usage.orders(key):
-            self.columns[key].doubt(why)
+        if key in self.declared or position in self._sorted_positions or self._source.usage.depends_on_order(key):
+            self.columns[key].mark_ambiguous(why)
         else:
             self.columns[key].keep_as_text()
             self._notify(self.names[position - 1], f"is read as text; set the {option} option to convert it")
@@ -237,7 +241,7 @@ class _Group:
             "comment": dialect.comment,
             "new_line": r"\n" if self._newline == b"\n" else r"\r\n",
             "parallel": not self._options.get("null_padding"),  # or DuckDB refuses line ends between quotes
-            **source.given("ignore_errors", "null_padding", "nullstr", "strict_mode"),
+            **source.pick_options("ignore_errors", "null_padding", "nullstr", "strict_mode"),
         }
         urls = [source.query.files.add(file, partial(self._read_content, file)) for file in self.files]
         scan = source.scan(number, "read_csv", urls, options)
@@ -247,22 +251,22 @@ class _Group:
         ]
         if self._options.get("ignore_errors"):
             scan = scan.filter(all_readable(conversions))
-        return source.projected(scan, {conversion.name: conversion for conversion in conversions})
+        return source.project(scan, {conversion.name: conversion for conversion in conversions})
 
     def _build_conversion(self, name: str, kind: str, field: str | None, position: int) -> Conversion:
         declared, candidates = self.declared.get(name.lower()), self.columns.get(name.lower(), Candidates(()))
         text = col(field) if field else expression(None).cast(VARCHAR)
         if self._layout.spaced:
             text = call("regexp_replace", text, "^ ", "")
-            text = choose(call("list_contains", self._options.get("nullstr", [""]), text), None, text)
-        is_ordered = position in self._sorted_positions or self._source.usage.orders(name)
+            text = case_when(call("list_contains", self._options.get("nullstr", [""]), text), None, text)
+        is_ordered = position in self._sorted_positions or self._source.usage.depends_on_order(name)
         if kind == "VARCHAR" and is_ordered and (ordered := self._ordered.get(name.lower())):
-            ordered.refuse(self.first.path, name, self._options.get("nullstr", [""]))
+            ordered.require_plain_text(self.first.path, name, self._options.get("nullstr", [""]))
             if candidates.empty:
                 hint = "set sample_size => -1 to infer the types from all rows, or specify them with the types option"
-                failure = refusal(f"column {name!r}", text, "is empty in the sampled rows", hint)
-                text = choose(text.try_cast(DOUBLE).isnotnull(), failure, text)
-        notation = candidates.best(kind) if declared is None else candidates.declared()
+                failure = error_expression(f"column {name!r}", text, "is empty in the sampled rows", hint)
+                text = case_when(text.try_cast(DOUBLE).isnotnull(), failure, text)
+        notation = candidates.best(kind) if declared is None else candidates.best_for_declared_type()
         if notation and notation in SHORT_DATES:
             self._notify(name, "has two-digit years, which are read as 1969 to 2068")
         return Conversion(
@@ -279,16 +283,16 @@ class _Group:
         if head is None:
             return
         if head.layout != self._layout:
-            raise differs_from_sample(file, "its header or its dialect")
+            raise sample_mismatch_error(file, "its header or its dialect")
         if head.layout.width > 1:  # with one column, an empty line is a NULL
             yield self._newline * (self._options.get("skip", 0) + head.lines)
         elif self._keeps_header:
             yield b"header" + self._newline
         blocks = self._read_blocks(file, head, chunks)
         if head.header_line and not head.distinct and "keep_repeated_headers" not in self._options:
-            blocks = refusing_header(blocks, head.header_line + self._newline, file.path)
+            blocks = reject_repeated_header(blocks, head.header_line + self._newline, file.path)
         if "keep_totals" not in self._options:
-            blocks = refusing_totals(blocks, self._layout.dialect, file.path, self._source.query.notify)
+            blocks = reject_totals_row(blocks, self._layout.dialect, file.path, self._source.query.notify)
         yield from blocks
 
     def _read_blocks(self, file: File, head: Head, chunks: Iterator[bytes]) -> Iterator[bytes]:
@@ -306,7 +310,7 @@ class _Group:
         )
         stated = self._options.keys() & {"keep_empty_rows", "keep_repeated_headers", "keep_totals"}
         on_skip = None if stated else partial(self._source.query.notify, notice)
-        return normalizer.blocks(chunks, file.path, self._line_bytes_max, lenient=lenient, on_skip=on_skip)
+        return normalizer.normalize_blocks(chunks, file.path, self._line_bytes_max, lenient=lenient, on_skip=on_skip)
 
 
 def _rank_notation(notation: Notation) -> tuple[bool, bool]:

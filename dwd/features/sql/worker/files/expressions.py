@@ -20,11 +20,11 @@ def expression(value: object) -> Expression:
     return value if isinstance(value, Expression) else ConstantExpression(value)
 
 
-def choose(condition: Expression, then: object, otherwise: object = None) -> Expression:
+def case_when(condition: Expression, then: object, otherwise: object = None) -> Expression:
     return CaseExpression(condition, expression(then)).otherwise(expression(otherwise))
 
 
-def refusal(place: str | Expression, value: Expression, why: str, hint: str) -> Expression:
+def error_expression(place: str | Expression, value: Expression, why: str, hint: str) -> Expression:
     """Builds an expression that fails the query with "FILE has 'VALUE' in PLACE, which WHY"."""
     shown = call("left", value.cast(VARCHAR), VALUE_CHARACTERS_MAX)
     return call(

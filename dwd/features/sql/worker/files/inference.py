@@ -31,7 +31,7 @@ class Candidates:
         self._evidence = {""}
         self.empty = True
 
-    def see(self, texts: Iterable[str], connection: DuckDBPyConnection) -> None:
+    def add_samples(self, texts: Iterable[str], connection: DuckDBPyConnection) -> None:
         if not self._fitting or not (values := {text.strip(" ") for text in self._distinct(texts)} - {""}):
             return
         self.empty = False
@@ -77,10 +77,10 @@ class Candidates:
     def keep_as_text(self) -> None:
         self._fitting = []
 
-    def doubt(self, why: str) -> None:
+    def mark_ambiguous(self, why: str) -> None:
         self._fitting = [replace(notation, doubt=why) for notation in self._fitting]
 
-    def declared(self) -> Notation | None:
+    def best_for_declared_type(self) -> Notation | None:
         """Returns the notation for a declared type. Explicit options apply even without evidence in the sample."""
         best = None if self.empty else self.best()
         if {notation.decimal for notation in self._offered} == {"", ","} and not (best and best.decimal):
@@ -112,17 +112,17 @@ class NumbersAsText:
         self._missing: set[str] = set()
         self._deferred: set[str] = set()
 
-    def see(self, texts: set[str], deferred_max: int = 0) -> None:
-        """Samples values, deferring up to `deferred_max` until `refuse`. A typed column never needs them examined."""
+    def add_samples(self, texts: set[str], deferred_max: int = 0) -> None:
+        """Samples values, deferring up to `deferred_max` until `require_plain_text`. A typed column never needs them examined."""
         self._missing |= texts & MISSING
         self._deferred |= texts - MISSING
         if len(self._deferred) > deferred_max:
-            self._others.see(self._deferred, self._connection)
+            self._others.add_samples(self._deferred, self._connection)
             self._deferred.clear()
 
-    def refuse(self, path: str, name: str, nulls: Iterable[str]) -> None:
+    def require_plain_text(self, path: str, name: str, nulls: Iterable[str]) -> None:
         """Raises sql.invalid_file if this text column really contains numbers or dates."""
-        self.see(set())
+        self.add_samples(set())
         best = None if self._others.empty else self._others.best()
         if best and self._missing:
             listed = ", ".join(f"'{marker}'" for marker in (*nulls, *sorted(self._missing)))

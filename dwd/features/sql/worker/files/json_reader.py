@@ -29,12 +29,12 @@ _DECODER = json.JSONDecoder(parse_int=Integer, parse_float=Fraction, parse_const
 
 def bind_json(source: Source) -> None:
     """Creates the view for a set of JSON files. Raises sql.invalid_file, sql.invalid_read or sql.too_complex."""
-    source.publish([_read_declared(source) if "columns" in source.options else _read_inferred(source)])
+    source.create_union_view([_read_declared(source) if "columns" in source.options else _read_inferred(source)])
 
 
 def _register_files(source: Source, *, fractions: bool) -> list[str]:
     def text(file: File) -> Iterator[bytes]:
-        return with_long_fractions_quoted(source.text(file)) if fractions else source.text(file)
+        return with_long_fractions_quoted(source.read_text(file)) if fractions else source.read_text(file)
 
     return [source.query.files.add(file, partial(text, file)) for file in source.files]
 
@@ -45,7 +45,7 @@ def _scan(source: Source, columns: dict[str, str], *, fractions: bool) -> DuckDB
         "compression": "zstd",
         "format": "auto",
         "records": "auto" if "columns" in source.options else "false" if _DOCUMENT in columns else "true",
-        **source.given("ignore_errors", "maximum_object_size", "dateformat", "timestampformat"),
+        **source.pick_options("ignore_errors", "maximum_object_size", "dateformat", "timestampformat"),
     }
     return source.scan(0, "read_json", _register_files(source, fractions=fractions), options)
 
@@ -67,26 +67,26 @@ def _read_declared(source: Source) -> DuckDBPyRelation:
             )
             declared[name], columns[name] = "VARCHAR", conversion
     as_text = any(source.type_named(kind) == VARCHAR for kind in source.options["columns"].values())
-    return source.projected(_scan(source, declared, fractions=as_text), columns)
+    return source.project(_scan(source, declared, fractions=as_text), columns)
 
 
 def _read_inferred(source: Source) -> DuckDBPyRelation:
     shape, document = _sample_shape(source), col(_DOCUMENT)
     if not shape.is_struct:
         scan = _scan(source, {_DOCUMENT: shape.raw_type}, fractions=shape.may_have_fractions)
-        return source.projected(scan, {"json": shape.converted(document)})
+        return source.project(scan, {"json": shape.convert(document)})
     if source.usage.columns is not None and shape.has_plain_keys:
         # The statement cannot see a key that the sample lacks, so DuckDB may extract only those that it needs.
         needed = {key: field for key, field in shape.fields.items() if source.usage.needs(key)}
         fractions = any(field.may_have_fractions for field in needed.values())
         scan = _scan(source, {key: field.raw_type for key, field in shape.fields.items()}, fractions=fractions)
-        columns = {key: needed[key].column(col(key)) if key in needed else col(key) for key in shape.fields}
-        return source.projected(scan, columns)
-    options = {"compression": "zstd", "format": "auto", **source.given("ignore_errors", "maximum_object_size")}
+        columns = {key: needed[key].build_conversion(col(key)) if key in needed else col(key) for key in shape.fields}
+        return source.project(scan, columns)
+    options = {"compression": "zstd", "format": "auto", **source.pick_options("ignore_errors", "maximum_object_size")}
     scan = source.scan(0, "read_json_objects", _register_files(source, fractions=shape.may_have_fractions), options)
     # A filter that can fail would keep DuckDB from pruning partitions, so the check goes with a column.
-    scan = scan.select(shape.entries(col("json")).alias(_DOCUMENT), *(col(name) for name in scan.columns[1:]))
-    return source.projected(scan, shape.members(document))
+    scan = scan.select(shape.split_object(col("json")).alias(_DOCUMENT), *(col(name) for name in scan.columns[1:]))
+    return source.project(scan, shape.convert_fields(document))
 
 
 def _sample_shape(source: Source) -> Shape:
@@ -102,19 +102,19 @@ def _sample_shape(source: Source) -> Shape:
             cursor.execute(
                 "SELECT json FROM read_json_objects(?, format => 'auto', compression => 'zstd',"
                 " hive_partitioning => false, ignore_errors => ?, maximum_object_size => ?)",
-                [source.query.files.add(file, partial(source.text, file)), *limits],
+                [source.query.files.add(file, partial(source.read_text, file)), *limits],
             )
             rows = size = 0
-            while not source.is_sampled(rows, size) and (fetched := cursor.fetchmany(FETCHED_ROWS)):
+            while not source.is_sample_complete(rows, size) and (fetched := cursor.fetchmany(FETCHED_ROWS)):
                 texts = [text for (text,) in fetched if text]
                 batch += (_parse_document(source, text) for text in texts)
                 length = sum(map(len, texts))
                 rows, size, batch_bytes = rows + len(texts), size + length, batch_bytes + length
                 if batch_bytes >= SAMPLE_BYTES_MIN:
-                    shape.see(batch)
+                    shape.add_samples(batch)
                     batch, batch_bytes = [], 0
             total += rows
-    shape.see(batch)
+    shape.add_samples(batch)
     return shape
 
 

@@ -13,7 +13,7 @@ from duckdb.sqltypes import VARCHAR, DuckDBPyType
 
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.worker.files.conversion import Conversion
-from dwd.features.sql.worker.files.expressions import call, choose, expression, refusal
+from dwd.features.sql.worker.files.expressions import call, case_when, error_expression, expression
 from dwd.features.sql.worker.files.inference import Candidates, common_type
 from dwd.features.sql.worker.files.notations import (
     BOOLEANS,
@@ -66,7 +66,7 @@ class Shape:
         self._source, self._strings, self._name, self._depth = source, strings, name, depth
         self._kinds: set[type] = set()
         self._texts, self._numbers = Candidates(strings), Candidates(PLAIN_NUMBERS)
-        self._ordered = source.usage.orders(name) or position in source.usage.sorted_positions(source.name)
+        self._ordered = source.usage.depends_on_order(name) or position in source.usage.sorted_positions(source.name)
         self._dates = Candidates(_UNSORTABLE_DATES if self._ordered else ())
         self.fields: dict[str, Shape] = {}
         self._element: Shape | None = None
@@ -82,7 +82,7 @@ class Shape:
     def is_struct(self) -> bool:
         return self.kind is dict and bool(self.fields)
 
-    def see(self, values: Sequence[Any]) -> None:
+    def add_samples(self, values: Sequence[Any]) -> None:
         if 0 <= self._source.options.get("maximum_depth", -1) <= self._depth:
             return
         values = [value for value in values if value is not None]
@@ -90,32 +90,34 @@ class Shape:
         if self._kinds == {dict}:
             self._see_objects(values)
         elif self._kinds == {list}:
-            self._get_element().see(list(chain.from_iterable(values)))
+            self._get_element().add_samples(list(chain.from_iterable(values)))
         elif self._kinds == {str}:  # in JSON an empty string is a text, and no NULL
-            self._texts.see((value if value.strip(" ") else "text" for value in values), self._source.query.connection)
-            self._dates.see(values, self._source.query.connection)
+            self._texts.add_samples(
+                (value if value.strip(" ") else "text" for value in values), self._source.query.connection
+            )
+            self._dates.add_samples(values, self._source.query.connection)
         elif self._kinds <= {Integer, Fraction}:
-            self._numbers.see(values, self._source.query.connection)
+            self._numbers.add_samples(values, self._source.query.connection)
 
-    def converted(self, value: Expression) -> Expression:
-        return _to_expression(self.column(value))
+    def convert(self, value: Expression) -> Expression:
+        return _to_expression(self.build_conversion(value))
 
-    def column(self, value: Expression) -> Expression | Conversion:
+    def build_conversion(self, value: Expression) -> Expression | Conversion:
         """Returns the conversion from `raw_type` to the inferred type."""
         if self.kind is None:
             return self._keep_as_json(value)
         if self.kind in {list, dict} and (self._depth > LAMBDA_DEPTH_MAX or self._count_checks() > CHECKS_MAX):
             return self._convert_whole(value)
         if self.is_struct:
-            return self._map_items(call("list_value", self.entries(value)), self._build_struct, first=True)
+            return self._map_items(call("list_value", self.split_object(value)), self._build_struct, first=True)
         if self.kind not in {list, dict}:
             self._refuse_dates_as_text()
             return self._convert_scalar(value)
         element = self._get_element()
         if self.kind is list:
-            return self._map_items(self._parse_as(value, f"{element.raw_type}[]"), element.converted)
+            return self._map_items(self._parse_as(value, f"{element.raw_type}[]"), element.convert)
         entries = self._parse_as(value, f"MAP(VARCHAR, {element.raw_type})")
-        return call("map", call("map_keys", entries), self._map_items(call("map_values", entries), element.converted))
+        return call("map", call("map_keys", entries), self._map_items(call("map_values", entries), element.convert))
 
     @property
     def raw_type(self) -> str:
@@ -134,12 +136,12 @@ class Shape:
         parts = [self._element] if self._element else self.fields.values()
         return self.kind in {None, Fraction} or any(part.may_have_fractions for part in parts)
 
-    def entries(self, document: Expression) -> Expression:
+    def split_object(self, document: Expression) -> Expression:
         """Checks the keys of an object, and splits it for `members`."""
         keys, known = call("json_keys", document), list(self.fields)
         unknown = call("list_filter", keys, LambdaExpression("key", ~call("list_contains", known, col("key"))))
         place = f"column {self._name!r}" if self._name else "a row"
-        new = refusal(
+        new = error_expression(
             f"the keys of {place}",
             call("list_extract", unknown, 1),
             "does not appear in the sampled rows",
@@ -147,12 +149,16 @@ class Shape:
         )
         lenient = self._source.options.get("ignore_errors")
         not_object = (
-            None if lenient else refusal(place, document, "is not an object, unlike in the sampled rows", _SAMPLE_HINT)
+            None
+            if lenient
+            else error_expression(place, document, "is not an object, unlike in the sampled rows", _SAMPLE_HINT)
         )
         twice = (
             document
             if lenient
-            else refusal(place, document, "has a duplicate key", "set ignore_errors => true to use one of the values")
+            else error_expression(
+                place, document, "has a duplicate key", "set ignore_errors => true to use one of the values"
+            )
         )
         checked = (
             CaseExpression(keys == expression(known), document)
@@ -164,15 +170,19 @@ class Shape:
         struct = {key: field.raw_type for key, field in self.fields.items()}
         return call("json_transform", checked, json.dumps(struct if self.has_plain_keys else "MAP(VARCHAR, JSON)"))
 
-    def members(self, entries: Expression) -> dict[str, Expression | Conversion]:
+    def convert_fields(self, entries: Expression) -> dict[str, Expression | Conversion]:
         """Returns the converted fields of an object."""
         if self.has_plain_keys:
-            return {key: field.column(call("struct_extract", entries, key)) for key, field in self.fields.items()}
+            return {
+                key: field.build_conversion(call("struct_extract", entries, key)) for key, field in self.fields.items()
+            }
         members = {}
         names = unique_names(key or f"C{index}" for index, key in enumerate(self.fields))
         for name, (key, field) in zip(names, self.fields.items(), strict=True):
             value = call("map_extract_value", entries, key)
-            members[name] = field.column(value if field.raw_type == "JSON" else call("json_extract_string", value, "$"))
+            members[name] = field.build_conversion(
+                value if field.raw_type == "JSON" else call("json_extract_string", value, "$")
+            )
         return members
 
     def structure(self) -> DuckDBPyType:
@@ -193,8 +203,8 @@ class Shape:
         is_mixed = str in self._kinds and self._kinds & {Integer, Fraction}
         if is_mixed and self._ordered:
             hint = "use TRY_CAST to DOUBLE to turn such strings into NULL, or specify the type with the columns option"
-            failure = refusal(f"column {self._name!r}", value, "is a string among numbers", hint)
-            return choose(call("prefix", value, '"'), failure, value)
+            failure = error_expression(f"column {self._name!r}", value, "is a string among numbers", hint)
+            return case_when(call("prefix", value, '"'), failure, value)
         return value
 
     def _refuse_dates_as_text(self) -> None:
@@ -215,10 +225,10 @@ class Shape:
         value = self._parse_as(text, str(self.structure()))
         documents = (call("to_json", value), call("json", text))
         whole = call("json_contains", *(call("regexp_replace", side, r"\.0\b", "", "g") for side in documents))
-        failure = refusal(
+        failure = error_expression(
             f"column {self._name!r}", text, "does not fit the type inferred from the sampled rows", _SAMPLE_HINT
         )
-        return choose(~whole, failure, value)
+        return case_when(~whole, failure, value)
 
     def _see_objects(self, objects: Sequence[dict[str, Any]]) -> None:
         by_key = defaultdict(list)
@@ -226,7 +236,7 @@ class Shape:
             for key, value in document.items():
                 by_key[key].append(value)
         if self._element or (not self.fields and _is_map(by_key, len(objects))):
-            self._get_element().see(list(chain.from_iterable(by_key.values())))
+            self._get_element().add_samples(list(chain.from_iterable(by_key.values())))
         elif len(self.fields.keys() | by_key.keys()) > COLUMNS_MAX:
             self._kinds.add(object)
         else:
@@ -235,7 +245,7 @@ class Shape:
                     name = f"{self._name}.{key}" if self._name else key
                     position = 0 if self._depth else len(self.fields) + 1
                     self.fields[key] = Shape(self._source, self._strings, name, self._depth + 1, position)
-                self.fields[key].see(values)
+                self.fields[key].add_samples(values)
 
     def _get_element(self) -> Shape:
         self._element = self._element or Shape(self._source, self._strings, self._name, self._depth + 1)
@@ -250,18 +260,18 @@ class Shape:
 
     def _build_struct(self, entries: Expression) -> Expression:
         packed = call(
-            "struct_pack", *(_to_expression(value).alias(name) for name, value in self.members(entries).items())
+            "struct_pack", *(_to_expression(value).alias(name) for name, value in self.convert_fields(entries).items())
         )
-        return choose(entries.isnotnull(), packed)
+        return case_when(entries.isnotnull(), packed)
 
     def _parse_as(self, text: Expression, kind: str) -> Expression:
-        failure = refusal(
+        failure = error_expression(
             f"column {self._name!r}", text, "is nested differently than in the sampled rows", _SAMPLE_HINT
         )
         parsed = call("json_transform", text, json.dumps(kind))
         if self._source.options.get("ignore_errors"):
             return parsed
-        return CoalesceOperator(parsed, choose(text.isnotnull(), failure))
+        return CoalesceOperator(parsed, case_when(text.isnotnull(), failure))
 
     def _convert_scalar(self, text: Expression) -> Expression | Conversion:
         candidates = self._texts if self.kind is str else self._numbers
@@ -269,10 +279,10 @@ class Shape:
         name = self._name or "json"
         if self.kind is Fraction and kind == "VARCHAR":
             why = "is among numbers with too many digits for a DOUBLE or a DECIMAL"
-            failure = refusal(
+            failure = error_expression(
                 f"column {name!r}", text, why, "use the columns option to read it as a DOUBLE, which rounds the numbers"
             )
-            return choose(text.isnotnull(), failure).cast(self._source.type_named("DOUBLE"))
+            return case_when(text.isnotnull(), failure).cast(self._source.type_named("DOUBLE"))
         notation = BOOLEANS[0] if self.kind is bool else candidates.best(kind)
         return Conversion(
             name=name,
@@ -285,7 +295,7 @@ class Shape:
 
 
 def _to_expression(value: Expression | Conversion) -> Expression:
-    return value.checked() if isinstance(value, Conversion) else value
+    return value.build_checked_cast() if isinstance(value, Conversion) else value
 
 
 def _is_map(by_key: dict[str, list[Any]], objects: int) -> bool:

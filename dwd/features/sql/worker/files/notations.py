@@ -18,7 +18,7 @@ from duckdb import DuckDBPyConnection, Expression
 from duckdb.sqltypes import DOUBLE, VARCHAR, DuckDBPyType
 
 from dwd.features.sql.core.read_options import Options
-from dwd.features.sql.worker.files.expressions import call, choose, expression
+from dwd.features.sql.worker.files.expressions import call, case_when, expression
 
 EXACT_DIGITS, PRINTED_DIGITS = 15, 17
 """A DOUBLE keeps any 15 digits, and programs print one with up to 17."""
@@ -88,7 +88,7 @@ class Notation:
     def matches(self, text: Expression) -> Expression:
         return call("regexp_full_match", text, f" *(?:{self.pattern or '.*'}) *")
 
-    def standard(self, text: Expression) -> Expression:
+    def normalize(self, text: Expression) -> Expression:
         """Returns the value in a form that DuckDB can cast."""
         if self.formats:
             return call("try_strptime", text, list(self.formats))
@@ -100,15 +100,15 @@ class Notation:
             text = call("translate", text, self.grouping, "")
         return call("replace", text, ",", ".") if self.decimal == "," else text
 
-    def value(self, text: Expression, kind: DuckDBPyType) -> Expression:
+    def convert(self, text: Expression, kind: DuckDBPyType) -> Expression:
         """Builds the conversion, which gives NULL if the text has another notation or the type would change it."""
-        standard = self.standard(text)
+        standard = self.normalize(text)
         value = standard.try_cast(kind)
         if self.type == "DOUBLE":
-            value = choose(call("strlen", text) <= EXACT_DIGITS, value, _cast_long_double(call("trim", standard)))
+            value = case_when(call("strlen", text) <= EXACT_DIGITS, value, _cast_long_double(call("trim", standard)))
             is_lost = call("abs", standard.try_cast(DOUBLE)).isin(expression(0), expression("inf").cast(DOUBLE))
-            value = choose(is_lost & call("regexp_matches", text, _NOT_ZERO.pattern), None, value)
-        return choose(self.matches(text), value)
+            value = case_when(is_lost & call("regexp_matches", text, _NOT_ZERO.pattern), None, value)
+        return case_when(self.matches(text), value)
 
     def is_plain(self, text: Expression, cast: Expression) -> Expression | None:
         """Tests for the most common values that a cast does not change, at a fraction of the pattern's cost."""
@@ -158,7 +158,7 @@ def _cast_long_double(text: Expression) -> Expression:
     printed = (call("abs", value) < PRINTED_BELOW) & (call("strlen", call("trim", text, "-0.")) <= PRINTED_DIGITS + 1)
     same = call("printf", "%.*f", call("strlen", call("split_part", text, ".", 2)), value) == text
     shortest = text.isin(value.cast(VARCHAR), call("to_json", value).cast(VARCHAR))  # the JSON reader respells 7.1e17
-    return choose(printed, value, choose(call("regexp_matches", text, "[eE]") | same | shortest, value))
+    return case_when(printed, value, case_when(call("regexp_matches", text, "[eE]") | same | shortest, value))
 
 
 @cache

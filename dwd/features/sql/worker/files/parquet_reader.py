@@ -24,8 +24,8 @@ from dwd.base.units import KIB, MIB
 from dwd.features.sql.core.catalogue import File
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.frames import LANES
-from dwd.features.sql.worker.files.expressions import FILE_COLUMN, call, choose, expression, refusal
-from dwd.features.sql.worker.files.source import SCANS_MAX, Source, differs_from_sample
+from dwd.features.sql.worker.files.expressions import FILE_COLUMN, call, case_when, error_expression, expression
+from dwd.features.sql.worker.files.source import SCANS_MAX, Source, sample_mismatch_error
 from dwd.features.sql.worker.files.system import url_of
 
 TAIL_BYTES_MIN, TAIL_BYTES_MAX = 16 * KIB, 256 * KIB
@@ -59,14 +59,14 @@ def bind_parquet(source: Source) -> None:
         if file not in schemas:
             for name, _ in sorted(expected.items() ^ set(_read_schema(source, file))):
                 if used is None or name in used:
-                    raise differs_from_sample(file, f"column {name!r}")
+                    raise sample_mismatch_error(file, f"column {name!r}")
 
     urls = [source.query.files.add(file, partial(compare, file)) for file in source.files]
-    options = source.given("binary_as_string", "file_row_number")
+    options = source.pick_options("binary_as_string", "file_row_number")
     if source.options.get("filename") and urls != list(map(url_of, source.files)):
         _publish(source, [source.scan(0, "read_parquet", urls, options)])
     else:
-        source.create_view(source.name, "read_parquet", urls, options | source.given("filename"))
+        source.create_view(source.name, "read_parquet", urls, options | source.pick_options("filename"))
 
 
 def _read_schemas(source: Source, files: Sequence[File]) -> dict[File, _Schema]:
@@ -139,7 +139,7 @@ def _bind_different(source: Source, schemas: Mapping[File, _Schema]) -> None:
     scans = []
     for number, files in enumerate(groups.values()):
         urls = [source.query.files.add(file, lambda: None) for file in files]
-        options = source.given("binary_as_string", "file_row_number")
+        options = source.pick_options("binary_as_string", "file_row_number")
         options["union_by_name"] = len({schemas[file] for file in files}) > 1
         scans.append(source.scan(number, "read_parquet", urls, options))
     _publish(source, scans)
@@ -161,9 +161,9 @@ def _publish(source: Source, scans: Sequence[duckdb.DuckDBPyRelation]) -> None:
                 names.setdefault(name.lower(), name)
     own = [dict(zip(map(str.lower, scan.columns), scan.types, strict=True)) for scan in scans]
     common = {key: _find_common_type(source, [types[key] for types in own if key in types]) for key in names}
-    source.publish(
+    source.create_union_view(
         [
-            source.projected(scan, {name: _widen(name, types.get(key), common[key]) for key, name in names.items()})
+            source.project(scan, {name: _widen(name, types.get(key), common[key]) for key, name in names.items()})
             for scan, types in zip(scans, own, strict=True)
         ]
     )
@@ -190,5 +190,7 @@ def _widen(name: str, own: DuckDBPyType | None, common: DuckDBPyType) -> Express
     if own == common:
         return value
     same = call("list_contains", call("list_value", value.try_cast(common).try_cast(own)), value)
-    failure = refusal(f"column {name!r}", value, f"does not fit the type {common} that other files need", _APART_HINT)
-    return choose(value.isnull() | same, value.cast(common), failure)
+    failure = error_expression(
+        f"column {name!r}", value, f"does not fit the type {common} that other files need", _APART_HINT
+    )
+    return case_when(value.isnull() | same, value.cast(common), failure)

@@ -17,11 +17,11 @@ from dwd.base.errors import DwError
 from dwd.base.sql_text import identifier
 from dwd.base.units import MIB
 from dwd.features.sql.core.catalogue import File
-from dwd.features.sql.core.decoding import decoded
+from dwd.features.sql.core.decoding import decode_to_utf8
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.read_options import Options
-from dwd.features.sql.worker.files.compression import compression_of, decompressed
-from dwd.features.sql.worker.files.conversion import Conversion, batches, checked_list
+from dwd.features.sql.worker.files.compression import compression_of, decompress_chunks
+from dwd.features.sql.worker.files.conversion import Conversion, build_checked_casts, group_conversions
 from dwd.features.sql.worker.files.expressions import FILE_COLUMN, call
 from dwd.features.sql.worker.files.partitions import partition_types
 from dwd.features.sql.worker.files.system import SCHEME, URL_PREFIX
@@ -60,22 +60,22 @@ class Source:
         count = min(len(files), SAMPLE_FILES)
         return [files[index * (len(files) - 1) // (count - 1)] for index in range(count)]
 
-    def is_sampled(self, rows: int, size: int) -> bool:
+    def is_sample_complete(self, rows: int, size: int) -> bool:
         """Returns whether this many rows and bytes are a sufficient sample of one file."""
         if wanted := self.options.get("sample_size"):
             return bool(0 < wanted <= rows)
         share = min(len(self.files), SAMPLE_FILES)
         return (rows * share >= SAMPLE_ROWS and size * share >= SAMPLE_BYTES_MIN) or size * share >= SAMPLE_BYTES_MAX
 
-    def text(self, file: File) -> Iterator[bytes]:
+    def read_text(self, file: File) -> Iterator[bytes]:
         """Yields the content in UTF-8. Raises sql.invalid_file."""
         chunks = self.query.files.chunks(file)
         if compression := compression_of(file.path, self.options.get("compression", "auto")):
-            chunks = decompressed(chunks, compression, file.path)
+            chunks = decompress_chunks(chunks, compression, file.path)
         lenient = bool(self.options.get("ignore_errors"))
-        yield from decoded(chunks, file.path, self.options.get("encoding", "utf-8"), lenient=lenient)
+        yield from decode_to_utf8(chunks, file.path, self.options.get("encoding", "utf-8"), lenient=lenient)
 
-    def given(self, *names: str) -> dict[str, object]:
+    def pick_options(self, *names: str) -> dict[str, object]:
         return {name: self.options[name] for name in names if name in self.options}
 
     def type_named(self, name: str) -> DuckDBPyType:
@@ -106,7 +106,7 @@ class Source:
         self.create_view(name, reader, urls, {**options, "filename": FILE_COLUMN})
         return self.query.connection.sql(f"FROM {identifier(name)}")
 
-    def projected(self, scan: DuckDBPyRelation, columns: Mapping[str, Expression | Conversion]) -> DuckDBPyRelation:
+    def project(self, scan: DuckDBPyRelation, columns: Mapping[str, Expression | Conversion]) -> DuckDBPyRelation:
         """Selects these columns from a scan, followed by the filename and partition columns."""
         scan, converted = self._apply_conversions(
             scan, {name: item for name, item in columns.items() if isinstance(item, Conversion)}
@@ -123,7 +123,7 @@ class Source:
         named |= {key.lower(): col(key) for key in self.partitions}
         return scan.select(*named.values())
 
-    def publish(self, parts: Sequence[DuckDBPyRelation]) -> None:
+    def create_union_view(self, parts: Sequence[DuckDBPyRelation]) -> None:
         """Makes the view that the statement names. All parts have the same columns."""
         _union(parts).create_view(self.name)
 
@@ -142,16 +142,18 @@ class Source:
             scan = scan.select(
                 StarExpression(), *(column.text.try_cast(column.type).alias(slot) for slot, column in casts.items())
             )
-            return scan, values | {column.name: column.checked(cast=col(slot)) for slot, column in casts.items()}
-        lists = {f"read#batch{number}": batch for number, batch in enumerate(batches(needed))}
+            return scan, values | {
+                column.name: column.build_checked_cast(cast=col(slot)) for slot, column in casts.items()
+            }
+        lists = {f"read#batch{number}": batch for number, batch in enumerate(group_conversions(needed))}
         for name, batch in lists.items():
             values |= {column.name: call("list_extract", col(name), slot) for slot, column in enumerate(batch, 1)}
         return scan.select(
-            StarExpression(), *(checked_list(batch).alias(name) for name, batch in lists.items())
+            StarExpression(), *(build_checked_casts(batch).alias(name) for name, batch in lists.items())
         ), values
 
 
-def differs_from_sample(file: File, what: str) -> DwError:
+def sample_mismatch_error(file: File, what: str) -> DwError:
     message = f"{file.path} differs from the sampled files in {what}"
     return Failure.INVALID_FILE.error(message, hint="set union_by_name => true to combine the columns of all files")
 

@@ -88,7 +88,7 @@ class FoundFiles(AbstractFileSystem):  # type: ignore[misc]
         start = 0
         while start < min(file.size, RANGE_BYTES_MAX):
             length = min(max(start, CHUNK_BYTES), file.size - start)
-            yield from in_chunks(self.read_range(file, start, length))
+            yield from split_chunks(self.read_range(file, start, length))
             start += length
         ahead: deque[Future[bytes]] = deque()
         for offset in range(start, file.size, RANGE_BYTES_MAX):
@@ -96,9 +96,9 @@ class FoundFiles(AbstractFileSystem):  # type: ignore[misc]
                 self._prefetcher.submit(self._read, file.path, offset, min(RANGE_BYTES_MAX, file.size - offset))
             )
             if len(ahead) > RANGES_AHEAD:
-                yield from in_chunks(ahead.popleft().result())
+                yield from split_chunks(ahead.popleft().result())
         while ahead:
-            yield from in_chunks(ahead.popleft().result())
+            yield from split_chunks(ahead.popleft().result())
 
     def read_range(self, file: File, start: int, length: int) -> bytes:
         """Reads a byte range. File tails are cached, because DuckDB rereads Parquet footers and Bloom filters."""
@@ -190,5 +190,5 @@ def url_of(file: File) -> str:
     return f"{SCHEME}://" + _PARENT.sub(r"\1__", file.path)
 
 
-def in_chunks(data: bytes) -> Iterator[bytes]:
+def split_chunks(data: bytes) -> Iterator[bytes]:
     return (data[offset : offset + CHUNK_BYTES] for offset in range(0, len(data), CHUNK_BYTES))

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from functools import cached_property
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tree import arguments, nodes, parse
+from dwd.features.sql.guard.tree import arguments, parse, walk_nodes
 from dwd.features.sql.worker.syntax.scopes import is_plain_star, sort_keys
 
 _BY_MAGNITUDE = re.compile(r"sum|avg|mean|min|max|median|quantile\w*|greatest|least|round|abs|[-+*/]")
@@ -47,9 +47,9 @@ class Usage:
     def filtered(self) -> frozenset[str]:
         """The columns used in WHERE, HAVING and join conditions."""
         clauses = (node[key] for node in self._nodes for key in ("where_clause", "condition", "having") if key in node)
-        return frozenset(name for clause in clauses for node in nodes(clause) for name in _names(node))
+        return frozenset(name for clause in clauses for node in walk_nodes(clause) for name in _names(node))
 
-    def orders(self, column: str) -> bool:
+    def depends_on_order(self, column: str) -> bool:
         """Returns whether the statement uses the uncast column in sorting, range comparisons or arithmetic."""
         return not self._ordered_names.isdisjoint((column.lower(), _ALL))
 
@@ -61,7 +61,10 @@ class Usage:
     def _positions_by_table(self) -> dict[str, set[int]]:
         aliases = ((node, *alias) for node in self._nodes for alias in enumerate(node.get("column_name_alias", ()), 1))
         positions: dict[str, set[int]] = {}
-        for node, index in (*self._by_position, *((node, index) for node, index, name in aliases if self.orders(name))):
+        for node, index in (
+            *self._by_position,
+            *((node, index) for node, index, name in aliases if self.depends_on_order(name)),
+        ):
             positions.setdefault(node.get("table_name", "").lower(), set()).add(index)
         return positions
 
@@ -90,14 +93,14 @@ class Usage:
                 names.update(_column(value))
                 if any(
                     part.get("class") == "CAST" or part.get("function_name", "").lower() in _PARSERS
-                    for part in nodes(value)
+                    for part in walk_nodes(value)
                 ):
                     names.remove(str(alias).lower())
         return frozenset(names)
 
     @cached_property
     def _nodes(self) -> list[Node]:
-        return list(nodes(parse(self._text, lambda _: 0)))
+        return list(walk_nodes(parse(self._text, lambda _: 0)))
 
 
 def _names(node: Node) -> list[str]:

@@ -68,7 +68,7 @@ class TextCopyEncoder:
 
     def encode(self, batch: pa.RecordBatch) -> Encoded:
         header, self._header = self._header, b""
-        return header + self._encode_lines(self._rows.values(batch), self._forced)
+        return header + self._encode_lines(self._rows.encode_columns(batch), self._forced)
 
     def finish(self) -> bytes:
         return self._header

@@ -12,13 +12,13 @@ from dwd.features.sql.core.errors import Failure, position
 from dwd.features.sql.core.statements import Dialect, Value
 from dwd.features.sql.guard.check import check
 from dwd.features.sql.guard.checked import Checked, Read, Vocabulary
-from dwd.features.sql.guard.edits import Edit, edited, origin
+from dwd.features.sql.guard.edits import Edit, apply_edits, original_index
 from dwd.features.sql.guard.reads import PATTERNS_MAX
-from dwd.features.sql.postgres.core.parameters import elements_of
+from dwd.features.sql.postgres.core.parameters import parse_array
 from dwd.features.sql.postgres.core.settings import DATABASE, SCHEMA
 from dwd.features.sql.worker.postgres.contents import Contents
-from dwd.features.sql.worker.postgres.functions import FUNCTIONS, define
-from dwd.features.sql.worker.postgres.relations import COLUMNS, INFORMATION, table_of
+from dwd.features.sql.worker.postgres.functions import FUNCTIONS, define_macros
+from dwd.features.sql.worker.postgres.relations import COLUMNS, INFORMATION, build_catalog_table
 from dwd.features.sql.worker.postgres.rewriter import INFORMATION_SCHEMA, Rewriter
 from dwd.features.sql.worker.postgres.translation.columns import SET_FUNCTIONS
 from dwd.features.sql.worker.query import Query
@@ -30,7 +30,7 @@ _RELATIONS = {tuple(name.replace(INFORMATION, f"{INFORMATION_SCHEMA}.").split(".
 def check_postgres(query: Query) -> tuple[Checked, Callable[[int], int]]:
     """Returns the executable statement, and a function that maps its byte offsets to the caller's positions."""
     rewriting = Rewriter(query.statement)
-    text = edited(query.statement.text, rewriting.edits)
+    text = apply_edits(query.statement.text, rewriting.edits)
     # The guard lets a refused function pass only if it is replaced for this very query.
     functions = FUNCTIONS & rewriting.names
     translated = SET_FUNCTIONS if query.statement.semantics is Dialect.POSTGRES else frozenset()
@@ -40,14 +40,14 @@ def check_postgres(query: Query) -> tuple[Checked, Callable[[int], int]]:
         functions=functions,
         table_functions=functions & {"pg_get_keywords"} | translated,
     )
-    with relocating(text, rewriting.edits) as original:
+    with map_error_positions(text, rewriting.edits) as original:
         checked = check(replace(query.statement, text=text, parameters=rewriting.values), query.catalogue, vocabulary)
     connection = query.connection
     contents = Contents(query.catalogue, query.statement.settings, query.statement.cursors)
-    define(connection, functions, contents)
+    define_macros(connection, functions, contents)
     for path in checked.relations:
         name = _RELATIONS[path]
-        connection.register(name, table_of(name, contents.rows(name)))
+        connection.register(name, build_catalog_table(name, contents.rows(name)))
         if len(path) > 1:
             connection.execute(f"CREATE SCHEMA IF NOT EXISTS {identifier(path[0])}")
             connection.execute(f"CREATE VIEW {identifier(path[0])}.{identifier(path[1])} AS FROM {identifier(name)}")
@@ -56,11 +56,11 @@ def check_postgres(query: Query) -> tuple[Checked, Callable[[int], int]]:
 
 
 @contextmanager
-def relocating(text: str, edits: Sequence[Edit]) -> Iterator[Callable[[int], int]]:
+def map_error_positions(text: str, edits: Sequence[Edit]) -> Iterator[Callable[[int], int]]:
     """Yields a function that maps edited positions to original ones, and applies it to any DwError raised."""
 
     def original(place: int) -> int:
-        return origin(text, edits, len(text[: place - 1].encode())) + 1
+        return original_index(text, edits, len(text[: place - 1].encode())) + 1
 
     try:
         yield original
@@ -75,7 +75,7 @@ def _parse_list_parameters(read: Read, parameters: Collection[Value]) -> Read:
 
     def listed(value: Value) -> tuple[str, ...]:
         with suppress(ValueError):
-            if isinstance(value, str) and value in parameters and None not in (items := elements_of(value)):
+            if isinstance(value, str) and value in parameters and None not in (items := parse_array(value)):
                 return tuple(map(str, items))
         return ()
 

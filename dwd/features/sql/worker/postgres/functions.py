@@ -100,7 +100,7 @@ _MACROS: Mapping[str, LiteralString] = {
 FUNCTIONS = frozenset(name for names in _MACROS for name in names.split())
 
 
-def define(connection: DuckDBPyConnection, wanted: frozenset[str], contents: Contents) -> None:
+def define_macros(connection: DuckDBPyConnection, wanted: frozenset[str], contents: Contents) -> None:
     variables: set[str] = set()
     for names, definition in _MACROS.items():
         for name in wanted.intersection(names.split()):

@@ -11,11 +11,15 @@ from functools import partial
 
 from dwd.features.sql.core.statements import Mode
 from dwd.features.sql.guard.checked import Checked
-from dwd.features.sql.guard.edits import Edit, edited
-from dwd.features.sql.guard.tokens import Kind, tokens
+from dwd.features.sql.guard.edits import Edit, apply_edits
+from dwd.features.sql.guard.tokens import Kind, tokenize
 from dwd.features.sql.worker.postgres.contents import TYPE_FUNCTIONS
-from dwd.features.sql.worker.postgres.dialect import check_postgres, relocating
-from dwd.features.sql.worker.postgres.placeholders import read_placeholders, require_named_columns, with_numbers
+from dwd.features.sql.worker.postgres.dialect import check_postgres, map_error_positions
+from dwd.features.sql.worker.postgres.placeholders import (
+    fill_numeric_parameters,
+    require_named_columns,
+    stub_read_calls,
+)
 from dwd.features.sql.worker.postgres.rewriter import NAMES_OF_OIDS, token_at
 from dwd.features.sql.worker.query import Query
 
@@ -26,24 +30,24 @@ _LITERALS = frozenset({Kind.STRING, Kind.PARAMETER})
 def check_with_introspection(query: Query) -> tuple[Checked, Callable[[int], int]]:
     """Rewrites catalog idioms, and then validates the statement with `check_postgres`."""
     describes = query.statement.mode is Mode.DESCRIBE and not query.statement.parameters
-    reads = read_placeholders(query.statement.text) if describes else []
+    reads = stub_read_calls(query.statement.text) if describes else []
     forms = _Forms(query.statement.text).edits()
     edits = sorted(
         [*reads, *(edit for edit in forms if not any(read.start <= edit.start < read.end for read in reads))]
     )
-    text = edited(query.statement.text, edits)
-    with relocating(text, edits) as original:
+    text = apply_edits(query.statement.text, edits)
+    with map_error_positions(text, edits) as original:
         checked, inner = check_postgres(replace(query, statement=replace(query.statement, text=text)))
     if reads:
         require_named_columns(checked)
     if describes:
-        checked = with_numbers(checked)
+        checked = fill_numeric_parameters(checked)
     return checked, lambda offset: original(inner(offset))
 
 
 class _Forms:
     def __init__(self, text: str) -> None:
-        self._tokens = [token for token in tokens(text) if token.kind is not Kind.COMMENT]
+        self._tokens = [token for token in tokenize(text) if token.kind is not Kind.COMMENT]
         self._at = partial(token_at, self._tokens)
 
     def edits(self) -> Iterator[Edit]:

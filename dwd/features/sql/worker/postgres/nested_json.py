@@ -7,15 +7,15 @@ from typing import Any
 
 from duckdb.sqltypes import VARCHAR, DuckDBPyType
 
-from dwd.features.sql.worker.encoders.base import with_leaves
+from dwd.features.sql.worker.encoders.base import map_leaf_types
 
 
-def with_strings(kind: DuckDBPyType) -> DuckDBPyType:
+def replace_json_types(kind: DuckDBPyType) -> DuckDBPyType:
     """Returns the type with VARCHAR in the place of JSON."""
-    return with_leaves(kind, lambda leaf: VARCHAR if str(leaf) == "JSON" else leaf)
+    return map_leaf_types(kind, lambda leaf: VARCHAR if str(leaf) == "JSON" else leaf)
 
 
-def unquoted(text: str, kind: DuckDBPyType) -> str:
+def restore_nested_json(text: str, kind: DuckDBPyType) -> str:
     """Restores the nested JSON values in the serialized form of a value that was cast to `with_strings(kind)`."""
     return _written(json.loads(text, parse_float=str.encode, parse_int=str.encode, object_pairs_hook=tuple), kind)
 

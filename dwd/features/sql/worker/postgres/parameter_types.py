@@ -13,13 +13,13 @@ from typing import TypeAlias
 
 from dwd.features.sql.core.statements import Dialect, Mode
 from dwd.features.sql.guard.checked import Checked, Node
-from dwd.features.sql.guard.edits import Edit, edited, origin
-from dwd.features.sql.guard.tokens import Kind, tokens
-from dwd.features.sql.guard.tree import arguments, function_name, nodes
+from dwd.features.sql.guard.edits import Edit, apply_edits, original_index
+from dwd.features.sql.guard.tokens import Kind, tokenize
+from dwd.features.sql.guard.tree import arguments, function_name, walk_nodes
 from dwd.features.sql.postgres.core.settings import infers_types
 from dwd.features.sql.postgres.core.types import BY_NAME, JSON, TEXT, PgType, type_of
 from dwd.features.sql.worker.query import Query
-from dwd.features.sql.worker.syntax.expressions import cast, constant, mapped, operands
+from dwd.features.sql.worker.syntax.expressions import cast, constant, map_tree, operands
 from dwd.features.sql.worker.syntax.inference import TypedTree
 
 _COMMON = tuple(BY_NAME[name] for name in ("text", "float8", "int8", "int4", "timestamptz", "interval", "_text"))
@@ -34,7 +34,7 @@ _Hint: TypeAlias = tuple[Node, Node | PgType, bool]
 """A node that may be a parameter, its type or an expression of that type, and whether it is an array of those."""
 
 
-def inferred_types(query: Query, checked: Checked) -> dict[str, PgType]:
+def infer_parameter_types(query: Query, checked: Checked) -> dict[str, PgType]:
     """Infers parameter types for a PostgreSQL Describe request. Parameters that remain text are omitted."""
     statement = query.statement
     declared = {str(number) for number, oid in enumerate(statement.parameter_oids, 1) if oid}
@@ -49,17 +49,17 @@ def inferred_types(query: Query, checked: Checked) -> dict[str, PgType]:
     return {name: kind for name, kind in inference.types().items() if kind is not TEXT}
 
 
-def with_types(checked: Checked, position: _Position, types: Mapping[str, PgType]) -> tuple[Checked, _Position]:
+def cast_parameters(checked: Checked, position: _Position, types: Mapping[str, PgType]) -> tuple[Checked, _Position]:
     """Casts the parameters, so that the columns are described as they will be once the client sends these types."""
     targets = {name: kind.duckdb.replace("FLOAT", "REAL") for name, kind in types.items()}
     edits = [
         Edit(token.start, token.end, f"({token.text}::{targets[token.text[1:]]})")
-        for token in tokens(checked.text)
+        for token in tokenize(checked.text)
         if token.kind is Kind.PARAMETER and token.text[1:] in types
     ]
-    text = edited(checked.text, edits)
+    text = apply_edits(checked.text, edits)
     return replace(checked, text=text), lambda offset: position(
-        len(checked.text[: origin(text, edits, offset)].encode())
+        len(checked.text[: original_index(text, edits, offset)].encode())
     )
 
 
@@ -89,7 +89,9 @@ class _Inference:
         if isinstance(source, PgType):
             return source
         name = self._type_of(source, self._types)
-        written = (part["query_location"] for part in nodes(source.get("type_expr", {})) if "query_location" in part)
+        written = (
+            part["query_location"] for part in walk_nodes(source.get("type_expr", {})) if "query_location" in part
+        )
         if name.startswith("FLOAT") and any(_FLOAT.match(self._text, offset) for offset in written):
             name = name.replace("FLOAT", "DOUBLE")
         kind = type_of(name) if name else None
@@ -110,13 +112,13 @@ class _Inference:
             # Some functions refuse NULL while they are bound, such as round() for its digits.
             return cast(constant(1 if kind.category == "N" else None), kind.duckdb) if kind else None
 
-        return self._tree.type_of(mapped(node, typed))
+        return self._tree.type_of(map_tree(node, typed))
 
 
 def _find_hints(node: Node) -> Iterator[_Hint]:
     kind = node.get("type")
     if kind == "OPERATOR_CAST":
-        written = [part.get("type_name", "").lower() for part in nodes(node.get("type_expr", {}))]
+        written = [part.get("type_name", "").lower() for part in walk_nodes(node.get("type_expr", {}))]
         own = next((BY_NAME[name] for name in written if name in _OWN_CASTS), None)
         yield node["child"], own or node, own is not None and "list" in written
     elif kind == "LIMIT_MODIFIER":

@@ -14,8 +14,8 @@ from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.guard.checked import Checked
 from dwd.features.sql.guard.edits import Edit
 from dwd.features.sql.guard.reads import READS_MAX
-from dwd.features.sql.guard.tokens import Kind, Token, tokens
-from dwd.features.sql.guard.tree import arguments, function_name, nodes
+from dwd.features.sql.guard.tokens import Kind, Token, tokenize
+from dwd.features.sql.guard.tree import arguments, function_name, walk_nodes
 
 _CONSTANT_FROM = {
     "round": 1,
@@ -29,9 +29,9 @@ _CONSTANT_FROM = {
 _NO_COLUMNS = frozenset({"current_date", "current_time", "current_timestamp", "localtime", "localtimestamp"})
 
 
-def read_placeholders(text: str) -> list[Edit]:
+def stub_read_calls(text: str) -> list[Edit]:
     """Replaces each read() that has parameters by a subquery with a NULL column for each name in the text."""
-    lexemes = [token for token in tokens(text) if token.kind is not Kind.COMMENT]
+    lexemes = [token for token in tokenize(text) if token.kind is not Kind.COMMENT]
     calls = [call for call in _find_read_calls(lexemes) if any(token.kind is Kind.PARAMETER for token in call)]
     if not 0 < len(calls) <= READS_MAX:
         return []
@@ -47,17 +47,17 @@ def read_placeholders(text: str) -> list[Edit]:
 
 def require_named_columns(checked: Checked) -> None:
     """Rejects `*`, which would expand to a placeholder's made-up columns."""
-    if any(node.get("class") == "STAR" for node in nodes(checked.tree)):
+    if any(node.get("class") == "STAR" for node in walk_nodes(checked.tree)):
         message = "the columns of read() are unknown until its parameters have values"
         hint = "name and cast the columns, as in SELECT id::bigint FROM read($1), or query a view"
         raise Failure.INVALID_READ.error(message, hint=hint)
 
 
-def with_numbers(checked: Checked) -> Checked:
+def fill_numeric_parameters(checked: Checked) -> Checked:
     """Sets dummy values where DuckDB needs them to bind, as in round(x, $1). The result type is unaffected."""
-    calls = [node for node in nodes(checked.tree) if function_name(node) in _CONSTANT_FROM]
+    calls = [node for node in walk_nodes(checked.tree) if function_name(node) in _CONSTANT_FROM]
     needed = [part for call in calls for part in arguments(call)[_CONSTANT_FROM[function_name(call)] :]]
-    names = {node["identifier"] for part in needed for node in nodes(part) if node.get("class") == "PARAMETER"}
+    names = {node["identifier"] for part in needed for node in walk_nodes(part) if node.get("class") == "PARAMETER"}
     return replace(checked, values={**checked.values, **dict.fromkeys(names, 1)})
 
 

@@ -101,7 +101,7 @@ COLUMNS = {
 }
 
 
-def table_of(relation: str, rows: Iterable[Mapping[str, object]]) -> pa.Table:
+def build_catalog_table(relation: str, rows: Iterable[Mapping[str, object]]) -> pa.Table:
     listed = list(rows)
     columns = {}
     for column in COLUMNS[relation].split():

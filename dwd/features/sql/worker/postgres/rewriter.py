@@ -13,8 +13,8 @@ from functools import partial
 
 from dwd.features.sql.core.statements import Dialect, Statement, Value
 from dwd.features.sql.guard.edits import Edit
-from dwd.features.sql.guard.tokens import Kind, Token, tokens
-from dwd.features.sql.postgres.core.parameters import elements_of
+from dwd.features.sql.guard.tokens import Kind, Token, tokenize
+from dwd.features.sql.postgres.core.parameters import parse_array
 from dwd.features.sql.postgres.core.types import BY_OID, PgType
 
 INFORMATION_SCHEMA = "information"
@@ -34,7 +34,7 @@ class Rewriter:
     def __init__(self, statement: Statement) -> None:
         self._statement = statement
         self._is_translated = statement.semantics is Dialect.POSTGRES
-        self._tokens = [token for token in tokens(statement.text) if token.kind is not Kind.COMMENT]
+        self._tokens = [token for token in tokenize(statement.text) if token.kind is not Kind.COMMENT]
         self._at = partial(token_at, self._tokens)
         self._partners = _partners(self._tokens)
         self.values = dict(statement.parameters)
@@ -133,7 +133,7 @@ class Rewriter:
         value = self.values.get(name)
         if isinstance(value, str) and self._is_array(index):
             with suppress(ValueError):
-                self.values[name] = tuple(elements_of(value))
+                self.values[name] = tuple(parse_array(value))
         number = int(name) if name.isascii() and name.isdigit() and len(name) < 6 else 0
         kind = BY_OID.get(oids[number - 1]) if 0 < number <= len(oids) else None
         if kind is not None and _needs_cast(kind, value) and self._at(index - 1).word not in {"=>", ":="}:

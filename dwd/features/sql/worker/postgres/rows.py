@@ -21,13 +21,13 @@ from duckdb import ColumnExpression, DuckDBPyRelation, Expression, LambdaExpress
 from duckdb.sqltypes import VARCHAR, DuckDBPyType
 
 from dwd.features.sql.core.errors import Failure
-from dwd.features.sql.postgres.core.frontend import spread
+from dwd.features.sql.postgres.core.frontend import expand_formats
 from dwd.features.sql.postgres.core.types import EPOCH_DAYS, EPOCH_MICROSECONDS, JSON, NUMERIC_NEGATIVE, PgType, type_of
-from dwd.features.sql.worker.encoders.base import Encoded, Values, columns_of, joined
-from dwd.features.sql.worker.encoders.lines import finite
-from dwd.features.sql.worker.files.expressions import call, choose
-from dwd.features.sql.worker.postgres.nested_json import unquoted, with_strings
-from dwd.features.sql.worker.postgres.translation.text_forms import corrections
+from dwd.features.sql.worker.encoders.base import Encoded, Values, columns_of, join_row_pieces
+from dwd.features.sql.worker.encoders.lines import quote_non_finite
+from dwd.features.sql.worker.files.expressions import call, case_when
+from dwd.features.sql.worker.postgres.nested_json import replace_json_types, restore_nested_json
+from dwd.features.sql.worker.postgres.translation.text_forms import text_corrections
 
 _ARRAY_CODES = {1: "b", 2: "h", 4: "i", 8: "q"}
 _NULL = (-1).to_bytes(4, signed=True)
@@ -46,20 +46,20 @@ class PostgresEncoder:
     def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
         self._types = relation.types
         self._kinds = [type_of(str(kind)) for kind in relation.types]
-        self._binary = spread(self._binary, len(self._kinds))
+        self._binary = expand_formats(self._binary, len(self._kinds))
         columns = zip(map(_flatten, columns_of(relation), relation.types), self._types, self._binary, strict=True)
         return relation.project(*(_prepare(column, str(kind), binary=binary) for column, kind, binary in columns))
 
     def encode(self, batch: pa.RecordBatch) -> Encoded:
         fields: list[Values] = []
         lengths: Values = pa.scalar(4 + 2 + 4 * batch.num_columns, pa.int32())
-        for values in self.values(batch):
+        for values in self.encode_columns(batch):
             sizes: Values = pc.binary_length(values)
             fields += (_big_endian(sizes.fill_null(-1)), values)
             lengths = pc.add(lengths, sizes.fill_null(0))
-        return joined([b"D", _big_endian(lengths), batch.num_columns.to_bytes(2), *fields], null=b"")
+        return join_row_pieces([b"D", _big_endian(lengths), batch.num_columns.to_bytes(2), *fields], null=b"")
 
-    def values(self, batch: pa.RecordBatch) -> list[Values]:
+    def encode_columns(self, batch: pa.RecordBatch) -> list[Values]:
         """Returns the bytes of each value, column by column."""
         columns = zip(batch.columns, self._types, self._kinds, self._binary, strict=True)
         return [
@@ -74,7 +74,7 @@ def _flatten(column: Expression, kind: DuckDBPyType) -> Expression:
     """Converts a nested value to JSON. Existing JSON is preserved, because DuckDB would round its numbers."""
     if not _is_nested(kind):
         return column
-    return call("to_json", column.cast(with_strings(kind)) if _holds_json(kind) else column)
+    return call("to_json", column.cast(replace_json_types(kind)) if _holds_json(kind) else column)
 
 
 def _restore_json(values: Values, kind: DuckDBPyType) -> Values:
@@ -82,8 +82,8 @@ def _restore_json(values: Values, kind: DuckDBPyType) -> Values:
     if not _is_nested(kind):
         return values
     if _holds_json(kind):
-        values = pa.array([text and unquoted(text, kind) for text in values.to_pylist()], pa.string())
-    return finite(values)
+        values = pa.array([text and restore_nested_json(text, kind) for text in values.to_pylist()], pa.string())
+    return quote_non_finite(values)
 
 
 def _is_nested(kind: DuckDBPyType) -> bool:
@@ -91,7 +91,7 @@ def _is_nested(kind: DuckDBPyType) -> bool:
 
 
 def _holds_json(kind: DuckDBPyType) -> bool:
-    return str(with_strings(kind)) != str(kind)
+    return str(replace_json_types(kind)) != str(kind)
 
 
 def _prepare(column: Expression, source: str, *, binary: bool) -> Expression:
@@ -103,7 +103,7 @@ def _prepare(column: Expression, source: str, *, binary: bool) -> Expression:
     value = column if kind.name == "numeric" else column.cast(sqltype(kind.duckdb))
     if not binary or kind.name in _FROM_TEXT:
         text = _AS_TEXT.get(kind.name, _to_text)(value)
-        for pattern, replacement in corrections(source):
+        for pattern, replacement in text_corrections(source):
             text = call("regexp_replace", text, pattern, replacement, "g")
         return text
     if kind.name == "uuid":
@@ -203,7 +203,7 @@ def _to_text(value: Expression) -> Expression:
 def _format_float(value: Expression) -> Expression:
     finite = call("regexp_replace", _to_text(value), r"\.0$", "")
     infinite = call("replace", _to_text(value), "inf", "Infinity")
-    return choose(call("isnan", value), "NaN", choose(call("isinf", value), infinite, finite))
+    return case_when(call("isnan", value), "NaN", case_when(call("isinf", value), infinite, finite))
 
 
 _AS_TEXT: Mapping[str, Callable[[Expression], Expression]] = {

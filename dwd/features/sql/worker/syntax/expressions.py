@@ -15,7 +15,7 @@ from duckdb.sqltypes import DuckDBPyType
 
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tree import PLAIN_SELECT, children, function_name, nodes, parse
+from dwd.features.sql.guard.tree import PLAIN_SELECT, children, function_name, parse, walk_nodes
 
 REPEATED_NODES_MAX = 40
 """The largest operand, in nodes, that a template may repeat. It stops nested templates from growing exponentially."""
@@ -41,14 +41,14 @@ def literal_of(node: Node, kind: str) -> str | None:
 def call(name: str, *given: Node, like: Node | None = None) -> Node:
     """Builds a function call node. It copies DISTINCT, ORDER BY, FILTER and OVER from the call `like`."""
     plain: Node = {"class": "FUNCTION", "type": "FUNCTION", "order_bys": {"type": "ORDER_MODIFIER"}}
-    return (unannotated(like) if like else plain) | {
+    return (strip_bound_type(like) if like else plain) | {
         "function_name": name,
         "qualified_name": {"path": [name]},
         "arguments": [{"expression": argument} for argument in given],
     }
 
 
-def unannotated(node: Node) -> Node:
+def strip_bound_type(node: Node) -> Node:
     """Returns a shallow copy without the type that was found for the node."""
     return {field: value for field, value in node.items() if field != "bound_type"}
 
@@ -67,7 +67,7 @@ def column(*path: str) -> Node:
     return {"class": "COLUMN_REF", "type": "COLUMN_REF", "column_names": list(path)}
 
 
-def connected(word: str, *tests: Node) -> Node:
+def conjunction(word: str, *tests: Node) -> Node:
     return {"class": "CONJUNCTION", "type": f"CONJUNCTION_{word}", "children": list(tests)} if tests[1:] else tests[0]
 
 
@@ -88,7 +88,7 @@ def operands(node: Node) -> Iterator[Node]:
             yield from (child,) if "class" in child else operands(child)
 
 
-def mapped(node: Node, change: Callable[[Node], Node | None]) -> Node:
+def map_tree(node: Node, change: Callable[[Node], Node | None]) -> Node:
     """Returns a copy in which `change` has replaced nodes. Where it returns None, the copy descends."""
 
     def copy(value: Any) -> Any:
@@ -100,20 +100,20 @@ def mapped(node: Node, change: Callable[[Node], Node | None]) -> Node:
     return result
 
 
-def copied(node: Node) -> Node:
-    return mapped(node, lambda _: None)
+def copy_tree(node: Node) -> Node:
+    return map_tree(node, lambda _: None)
 
 
 def fill(template: LiteralString, *given: Node) -> Node:
     """Returns the expression of a template, with the given nodes in the places of $1, $2 and so on."""
     places = {str(number): node for number, node in enumerate(given, 1)}
-    filled = mapped(_parse_template(template), lambda node: places.get(node.get("identifier", "")))
+    filled = map_tree(_parse_template(template), lambda node: places.get(node.get("identifier", "")))
     if all(template.count(f"${number}") < 2 or _may_repeat(node) for number, node in places.items()):
         return filled
     return _bind_variables(filled, given)
 
 
-def evaluating_once(expression: Node, given: Sequence[Node]) -> Node:
+def evaluate_once(expression: Node, given: Sequence[Node]) -> Node:
     """Returns an equal expression that repeats none of the given operands that are large or volatile."""
     known = {id(operand): operand for operand in given}
 
@@ -130,29 +130,29 @@ def evaluating_once(expression: Node, given: Sequence[Node]) -> Node:
         return expression
     new = _bind_variables(part, [known[use] for use in dict.fromkeys(uses(part))])
     new |= {field: part[field] for field in part.keys() & {"bound_type", "postgres_kind"}}
-    return mapped(expression, lambda node: new if node is part else known.get(id(node)))
+    return map_tree(expression, lambda node: new if node is part else known.get(id(node)))
 
 
 def _bind_variables(expression: Node, given: Sequence[Node]) -> Node:
     computed = [node for node in given if node["class"] not in {"CONSTANT", "PARAMETER"}]
     variables = {id(node): fill('"#operands"[$1]', constant(index)) for index, node in enumerate(computed, 1)}
-    body = mapped(expression, lambda node: variables.get(id(node)))
+    body = map_tree(expression, lambda node: variables.get(id(node)))
     return fill('list_transform([$1], lambda "#operands": $2)[1]', call("row", *computed), body)
 
 
-def printed(connection: duckdb.DuckDBPyConnection, query: Node) -> str:
+def render_sql(connection: duckdb.DuckDBPyConnection, query: Node) -> str:
     """Returns the text of a query. DuckDB reads only 256 levels of JSON, so deeper expressions are printed apart."""
     deep = {f"#{secrets.token_hex(16)}": node for node in _find_deep_nodes(query, 0)}
     if deep:
         marks = {id(node): column(name) | {"alias": node.get("alias", "")} for name, node in deep.items()}
-        query = mapped(query, lambda node: marks.get(id(node)))
+        query = map_tree(query, lambda node: marks.get(id(node)))
     written = json.dumps({"error": False, "statements": [{"node": query}]})
     try:
         text = str(connection.execute("SELECT json_deserialize_sql(?::JSON)", [written]).fetchall()[0][0])
     except duckdb.SerializationException:
         raise Failure.TOO_COMPLEX.error("the query is nested too deeply") from None
     for name, node in deep.items():
-        _, _, part = printed(connection, select(node | {"alias": ""})).partition(" ")
+        _, _, part = render_sql(connection, select(node | {"alias": ""})).partition(" ")
         text = text.replace(f'"{name}"', f"({part})")
     return text
 
@@ -168,7 +168,7 @@ def _find_deep_nodes(node: Node, depth: int) -> Iterator[Node]:
 @lru_cache(maxsize=512)
 def _parse_template(template: LiteralString) -> Node:
     expression: Node = parse("SELECT " + template, int)["select_list"][0]
-    for node in nodes(expression):
+    for node in walk_nodes(expression):
         node.pop("query_location", None)
     return expression
 
@@ -178,7 +178,7 @@ def is_volatile(node: Node) -> bool:
 
 
 def _may_repeat(operand: Node) -> bool:
-    parts = enumerate(nodes(operand))
+    parts = enumerate(walk_nodes(operand))
     return all(index < REPEATED_NODES_MAX and not is_volatile(part) for index, part in parts)
 
 

@@ -21,9 +21,18 @@ from dwd.features.sql.core.catalogue import Catalogue, View
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.guard.checked import Checked, Node, Vocabulary
 from dwd.features.sql.guard.names import SCHEMA, Names
-from dwd.features.sql.guard.tokens import fold
-from dwd.features.sql.guard.tree import nodes, parse
-from dwd.features.sql.worker.syntax.expressions import STAR, cast, column, constant, copied, mapped, printed, select
+from dwd.features.sql.guard.tokens import fold_case
+from dwd.features.sql.guard.tree import parse, walk_nodes
+from dwd.features.sql.worker.syntax.expressions import (
+    STAR,
+    cast,
+    column,
+    constant,
+    copy_tree,
+    map_tree,
+    render_sql,
+    select,
+)
 from dwd.features.sql.worker.syntax.scopes import Scope, Scopes, tables_of
 
 INTEGERS = frozenset(
@@ -42,28 +51,28 @@ class TypedTree:
         self.connection, self.values = connection, dict(checked.values)
         self.tree = parse(checked.text, checked.position)
         self.scopes = Scopes(self.tree)
-        spelling = {fold(name): name for name in self.values}
+        spelling = {fold_case(name): name for name in self.values}
         functions, table_functions = set[str](), set[str]()
         for node, place in self.scopes.order:
             if "identifier" in node:
-                node["identifier"] = spelling[fold(node["identifier"])]
+                node["identifier"] = spelling[fold_case(node["identifier"])]
             elif "function_name" in node:
                 is_table = place.clause == "function" and not place.parents
-                (table_functions if is_table else functions).add(fold(node["function_name"]))
+                (table_functions if is_table else functions).add(fold_case(node["function_name"]))
         self._vocabulary = Vocabulary(
             relations=checked.relations, functions=frozenset(functions), table_functions=frozenset(table_functions)
         )
         reads = (View(name=read.name, pattern="", format="") for read in checked.reads)
         self._catalogue = Catalogue(tables=checked.tables, views=(*checked.views, *reads))
         self._columns = {table.name: {item.name: item.type for item in table.columns} for table in checked.tables}
-        self._files = {fold(item.name) for item in checked.views} | {item.name for item in checked.reads}
+        self._files = {fold_case(item.name) for item in checked.views} | {item.name for item in checked.reads}
         self._known: dict[object, str] = {}
         self._probes: dict[str, DuckDBPyType | None] = {}
         self._visible: dict[tuple[int, str], dict[str, str]] = {}
         self._stand_ins: dict[int, Node] = {}
         """For each WITH query, a substitute that selects typed NULLs."""
 
-    def confirmed(self, text: str) -> tuple[Node, Names]:
+    def parse_and_check(self, text: str) -> tuple[Node, Names]:
         """Parses a printed text. Raises a DwError if it names a table or function that this query may not use."""
         tree = parse(text, lambda _: 0)
         return tree, Names(tree, self._catalogue, self._vocabulary, lambda _: 0)
@@ -114,12 +123,12 @@ class TypedTree:
                 return constant("") if isinstance(self.values[part["identifier"]], str) else self._to_typed_null(part)
             return part if part is not node and part.get("class") in _IN_SCOPE else None
 
-        expression = mapped(node, marked) | {"bound_type": ""}
+        expression = map_tree(node, marked) | {"bound_type": ""}
         if node["class"] == "SUBQUERY":
             row = {field: node[field] for field in ("class", "type", "subquery", "scope")}
             row |= {"subquery_type": "SCALAR", "comparison_type": "INVALID"}
             expression = {"class": "COMPARISON", "type": "COMPARE_EQUAL", "left": expression["child"], "right": row}
-        text = printed(self.connection, select(self._stub_columns(expression)))
+        text = render_sql(self.connection, select(self._stub_columns(expression)))
         if not self._is_allowed(text):
             return [""] * len(marks)
         ((plan,),) = self.connection.execute("SELECT json_serialize_plan(?::VARCHAR)", [text]).fetchall()
@@ -127,30 +136,30 @@ class TypedTree:
         return [casts.get(mark, "") for mark in marks.values()]
 
     def _type_of_column(self, node: Node) -> str:
-        scope, path = self.scopes.of(node), tuple(map(fold, node["column_names"]))
+        scope, path = self.scopes.of(node), tuple(map(fold_case, node["column_names"]))
         if "scope" not in node:  # the variable of a template
             return ""
         if owner := next((level for level in scope.chain() if path[0] in level.variables), None):
             elements = owner.elements if path == owner.variables[:1] else None
             return self.type_of(elements).rpartition("[")[0] if elements else ""
         table = scope.source or {}
-        name = fold(table.get("table_name", ""))
+        name = fold_case(table.get("table_name", ""))
         is_plain = "column_name_alias" not in table and not any(level.with_queries for level in scope.chain())
-        is_own = path[:-1] in {(), (fold(table.get("alias", name)),)}
+        is_own = path[:-1] in {(), (fold_case(table.get("alias", name)),)}
         if is_plain and is_own and (type_name := self._columns_of(name).get(path[-1])):
             return type_name
         if table and not path[2:] and (type_name := self._bind_scope(node, "".join(path[:-1])).get(path[-1])):
             return type_name
         if (key := (node["scope"], path)) not in self._known:
             self._known[key] = self._bind_type(self._wrap_in_scope(scope, node | {"alias": ""}))
-        aliased = (self.type_of(item) for item in scope.items if (fold(item.get("alias", "")),) == path)
+        aliased = (self.type_of(item) for item in scope.items if (fold_case(item.get("alias", "")),) == path)
         return self._known[key] or next(aliased, "")
 
     def _bind_scope(self, node: Node, table: str) -> dict[str, str]:
         """Binds all columns of a scope at once, so that the time for a wide query grows linearly."""
         if (key := (node["scope"], table)) not in self._visible:
             scope = self.scopes.of(node)
-            types = {fold(name): kind for name, kind in self.columns(scope, scope.source or {}, table).items()}
+            types = {fold_case(name): kind for name, kind in self.columns(scope, scope.source or {}, table).items()}
             unsure = {name for name in types if (base := _NUMBERED.fullmatch(name)) and base[1] in types}
             self._visible[key] = {name: kind for name, kind in types.items() if name not in unsure and kind != '"NULL"'}
         return self._visible[key]
@@ -162,7 +171,7 @@ class TypedTree:
             needed |= _table_names(level.source or {})
             entries: list[Node] = []
             for entry in reversed(level.with_queries):
-                if fold(entry["key"]) in needed:
+                if fold_case(entry["key"]) in needed:
                     entries.insert(0, self._stand_ins.get(id(entry), entry))
                     needed |= _table_names(entries[0])
             chain.append((level.source, tuple(entries)))
@@ -184,16 +193,16 @@ class TypedTree:
     def _stub_columns(self, expression: Node) -> Node:
         def change(node: Node) -> Node | None:
             if node.get("syntax_type") == "LAMBDA_KEYWORD":
-                return node | {"expr": mapped(node["expr"], change)}
+                return node | {"expr": map_tree(node["expr"], change)}
             is_known = node.get("bound_type") and node["class"] not in {"CONSTANT", "PARAMETER", "CAST"}
             return self._to_typed_null(node) if is_known or node.get("class") in _IN_SCOPE else None
 
-        return mapped(expression, change)
+        return map_tree(expression, change)
 
     def _stub_sources(self, query: Node) -> Node:
         """Hides each table and view behind a WITH query of typed NULLs."""
-        query = copied(query)
-        for node in nodes(query):
+        query = copy_tree(query)
+        for node in walk_nodes(query):
             if node.get("schema_name") == SCHEMA:
                 node.update(schema_name="", qualified_name={"path": [node["table_name"]]})
             elif len(node.get("column_names", ())) > 2 and node["column_names"][0] == SCHEMA:
@@ -208,11 +217,13 @@ class TypedTree:
         return "" if kind is None or kind.id == "null" else str(kind)
 
     def _probe(self, query: Node) -> DuckDBPyType | None:
-        probe = printed(self.connection, query)
+        probe = render_sql(self.connection, query)
         if probe not in self._probes:
             self._probes[probe] = None
             values = {
-                part["identifier"]: self.values[part["identifier"]] for part in nodes(query) if "identifier" in part
+                part["identifier"]: self.values[part["identifier"]]
+                for part in walk_nodes(query)
+                if "identifier" in part
             }
             if self._is_allowed(probe):
                 with suppress(*_NOT_BOUND):
@@ -223,7 +234,7 @@ class TypedTree:
     def _is_allowed(self, text: str) -> bool:
         """Returns whether the guard accepts a probe. Out of context, a WITH name could refer to a DuckDB table."""
         try:
-            self.confirmed(text)
+            self.parse_and_check(text)
         except DwError as error:
             if error.code == Failure.TOO_COMPLEX.code:
                 raise
@@ -232,7 +243,7 @@ class TypedTree:
 
 
 def _table_names(tree: Node) -> set[str]:
-    return {fold(node["table_name"]) for node in nodes(tree) if "table_name" in node}
+    return {fold_case(node["table_name"]) for node in walk_nodes(tree) if "table_name" in node}
 
 
 def _build_stub(name: str, columns: dict[str, str]) -> Node:
@@ -241,7 +252,7 @@ def _build_stub(name: str, columns: dict[str, str]) -> Node:
 
 
 def _casts_of_constants(plan: Node) -> Iterator[tuple[str, str]]:
-    for node in nodes(plan):
+    for node in walk_nodes(plan):
         if node.get("type") == "OPERATOR_CAST" and "value" in (child := node["children"][0]):
             yield str(child["value"].get("value")), _format_type(node["return_type"])
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from itertools import takewhile
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tokens import fold
-from dwd.features.sql.guard.tree import arguments, children, function_name, nodes
+from dwd.features.sql.guard.tokens import fold_case
+from dwd.features.sql.guard.tree import arguments, children, function_name, walk_nodes
 from dwd.features.sql.worker.syntax.expressions import literal_of, operands, select
 
 _OF_PLAIN_STAR = frozenset({"class", "type", "relation_name", "query_location", "query_location_length"})
@@ -34,9 +34,9 @@ class Scope:
 
     def with_query(self, source: Node) -> Node:
         """Returns the entry of the WITH query that a source names, or an empty node."""
-        name = "" if source.get("schema_name") else fold(source.get("table_name", ""))
+        name = "" if source.get("schema_name") else fold_case(source.get("table_name", ""))
         visible = (entry for scope in self.chain() for entry in reversed(scope.with_queries))
-        return next((entry for entry in visible if fold(entry["key"]) == name), {})
+        return next((entry for entry in visible if fold_case(entry["key"]) == name), {})
 
     def query_of(self, expression: Node) -> Node:
         """Returns a query with one column, in which the expression sees what it sees here."""
@@ -76,13 +76,13 @@ class Scopes:
         """Follows a column or a scalar subquery to the expression that computes it, if the query has one."""
         return [node, *self._trace_definitions(node)][-1]
 
-    def united(self, node: Node) -> list[Node]:
+    def union_peers(self, node: Node) -> list[Node]:
         """Returns the further expressions that set operations or VALUES put into this column."""
         return [peer for origin in self._trace_definitions(node) for peer in self._united.get(id(origin), ())]
 
     def correlate(self, use: Node, has_column: Callable[[Scope], object]) -> None:
         """Lets `definition` follow a column into an outer query, if no nearer scope has it."""
-        *table, name = map(fold, use["column_names"][-2:])
+        *table, name = map(fold_case, use["column_names"][-2:])
         chain = list(takewhile(lambda scope: name not in scope.variables, self.of(use).chain()))
         if any(self._find_column(scope, "".join(table), name) for scope in chain[1:]):
             source = next(filter(has_column, chain), chain[0])
@@ -93,7 +93,7 @@ class Scopes:
         if node.get("subquery_type") == "SCALAR":
             origin = first_select(node["subquery"]["node"])["select_list"][0]
         elif node["class"] == "COLUMN_REF":
-            *table, name = map(fold, node["column_names"][-2:])
+            *table, name = map(fold_case, node["column_names"][-2:])
             source = self._scopes[node["source_scope"]] if "source_scope" in node else self.of(node)
             origin = self._find_column(source, "".join(table), name)
         if origin:
@@ -102,17 +102,17 @@ class Scopes:
 
     def _find_column(self, scope: Scope, table: str, name: str) -> Node | None:
         for source in tables_of(scope.source):
-            if table and table != fold(alias_of(source)):
+            if table and table != fold_case(alias_of(source)):
                 continue
             named: Node = scope.with_query(source).get("value", {})
-            renamed = [fold(alias) for alias in source.get("column_name_alias") or named.get("aliases", ())]
-            if "function" in source and name in (renamed[:1] or [fold(source.get("alias", ""))]):
+            renamed = [fold_case(alias) for alias in source.get("column_name_alias") or named.get("aliases", ())]
+            if "function" in source and name in (renamed[:1] or [fold_case(source.get("alias", ""))]):
                 return dict(source["function"])
             if query := named.get("query_node") or source.get("subquery", {}).get("node"):
                 inner = self.of(first_select(query))
                 rows: list[list[Node]] = first_select(query)["from_table"].get("values", []) if renamed else []
                 for index, item in enumerate(rows[0] if rows else inner.items):
-                    if name == (renamed[index] if index < len(renamed) else fold(name_of(item))):
+                    if name == (renamed[index] if index < len(renamed) else fold_case(name_of(item))):
                         return item
                     if item["class"] == "STAR" and (origin := self._find_column(inner, "", name)):
                         return origin
@@ -180,12 +180,12 @@ def has_star(node: Node) -> bool:
     return node["class"] in {"STAR", "POSITIONAL_REFERENCE"} or any(map(has_star, operands(node)))
 
 
-def outline(node: Node) -> tuple[object, ...]:
+def fingerprint_node(node: Node) -> tuple[object, ...]:
     """Returns a fingerprint that is the same for an expression and its repetition in GROUP BY."""
-    parts = (part for part in nodes(node) if "class" in part)
+    parts = (part for part in walk_nodes(node) if "class" in part)
     names = (part.get("function_name") or part.get("column_names", [part["type"]])[-1] for part in parts)
-    values = (part.get("text") or part.get("identifier") for part in nodes(node))
-    return tuple(map(fold, names)) + tuple(values)
+    values = (part.get("text") or part.get("identifier") for part in walk_nodes(node))
+    return tuple(map(fold_case, names)) + tuple(values)
 
 
 def sort_keys(node: Node) -> list[Node]:
@@ -206,7 +206,7 @@ def _scope_of_field(node: Node, field: str, outer: Scope, place: Place) -> Scope
             entry = {"key": node["cte_name"], "value": value | {"query_node": node["left"]}}
             return Scope(outer=outer, with_queries=(entry,))
         case "LAMBDA", _ if node.get("syntax_type") != "SINGLE_ARROW":
-            variables = tuple(fold(name_of(part)) for part in nodes(node["lhs"]) if "column_names" in part)
+            variables = tuple(fold_case(name_of(part)) for part in walk_nodes(node["lhs"]) if "column_names" in part)
             given = (part for parent in place.parents[-1:] for part in arguments(parent) if part is not node)
             return Scope(outer=outer, variables=variables, elements=next(given, None))
         case _:
@@ -220,11 +220,11 @@ def tables_of(source: Node | None) -> list[Node]:
 
 
 def group_keys(query: Node) -> list[Node]:
-    return with_items(query, query.get("group_expressions", []))
+    return with_referenced_items(query, query.get("group_expressions", []))
 
 
-def with_items(query: Node, keys: list[Node]) -> list[Node]:
+def with_referenced_items(query: Node, keys: list[Node]) -> list[Node]:
     """Returns the GROUP BY or ORDER BY keys, followed by the select items that they refer to by name or number."""
-    named = {literal_of(key, "INTEGER") or fold(".".join(key.get("column_names", ()))) for key in keys} - {""}
+    named = {literal_of(key, "INTEGER") or fold_case(".".join(key.get("column_names", ()))) for key in keys} - {""}
     items = enumerate(query.get("select_list", ()), 1)
-    return [*keys, *(item for index, item in items if named & {str(index), fold(name_of(item))})]
+    return [*keys, *(item for index, item in items if named & {str(index), fold_case(name_of(item))})]

@@ -8,12 +8,12 @@ from functools import partial
 import duckdb
 
 from dwd.base.units import first_few, format_instant
-from dwd.features.sql.core.ranges import Range, beginning, time_of
+from dwd.features.sql.core.ranges import Range, prefix_range, time_of
 from dwd.features.sql.core.scans import EVERY_ROW, Scan, encode_scan
 from dwd.features.sql.guard.checked import Checked
 from dwd.features.sql.worker.tables.arrow import Stream
 from dwd.features.sql.worker.tables.constants import Constants
-from dwd.features.sql.worker.tables.pushdown import scan_of
+from dwd.features.sql.worker.tables.pushdown import plan_scan
 from dwd.meta.core.shard.ranges import LAST
 
 
@@ -34,10 +34,10 @@ def _plan_scans(connection: duckdb.DuckDBPyConnection, checked: Checked) -> list
         return []
     constants = Constants(connection, checked)
     try:
-        return [scan_of(table, checked.tree, constants) for table in checked.tables]
+        return [plan_scan(table, checked.tree, constants) for table in checked.tables]
     except duckdb.Error:  # the query itself will fail at that expression, and say where
-        constants.give_up()
-        return [scan_of(table, checked.tree, constants) for table in checked.tables]
+        constants.disable_evaluation()
+        return [plan_scan(table, checked.tree, constants) for table in checked.tables]
 
 
 def _describe_filter(scan: Scan) -> list[str]:
@@ -61,7 +61,7 @@ def _describe_range(column: str, values: Range) -> str:
     first, end = values
     if values.is_point:
         return f"is {format_value(first)}"
-    if column != "time" and values == beginning(first):
+    if column != "time" and values == prefix_range(first):
         return f"starts with {format_value(first)}"
     start = (
         f"after {format_value(first[:-1])}"

@@ -10,7 +10,17 @@ from collections.abc import Callable, Iterable
 from functools import reduce
 
 from dwd.features.sql.core.answers import Column
-from dwd.features.sql.core.ranges import ALL, Range, Ranges, beginning, common, complement, point, time_value, united
+from dwd.features.sql.core.ranges import (
+    ALL,
+    Range,
+    Ranges,
+    complement,
+    intersect_ranges,
+    merge_ranges,
+    point,
+    prefix_range,
+    time_value,
+)
 from dwd.features.sql.core.scans import (
     CASES_MAX,
     EVERY_ROW,
@@ -43,22 +53,26 @@ class Conditions:
     def __init__(self, constants: Constants, resolve: Resolve) -> None:
         self._constants, self._resolve = constants, resolve
 
-    def filter(self, node: Node, *, negated: bool = False) -> Filter:
+    def build_filter(self, node: Node, *, negated: bool = False) -> Filter:
         if node["type"] == "OPERATOR_NOT":
-            return self.filter(node["children"][0], negated=not negated)
+            return self.build_filter(node["children"][0], negated=not negated)
         if node["class"] == "CONJUNCTION":
-            parts = [self.filter(child, negated=negated) for child in node["children"]]
-            return either(parts) if (node["type"] == "CONJUNCTION_OR") != negated else reduce(both, parts)
+            parts = [self.build_filter(child, negated=negated) for child in node["children"]]
+            return (
+                union_filters(parts)
+                if (node["type"] == "CONJUNCTION_OR") != negated
+                else reduce(intersect_filters, parts)
+            )
         if node["class"] == "BETWEEN":
             ends = ((_AT_LEAST, node["lower"]), (_AT_MOST, node["upper"]))
             tests = [self._parse_comparison(node["input"], how, end) for how, end in ends]
             if None in tests and self._text_column(node["input"]):  # the collation of one end holds for both
                 return EVERY_ROW
             parts = [_to_filter(test, negated=negated) for test in tests]
-            return either(parts) if negated else both(*parts)
-        return _to_filter(self.test(node), negated=negated)
+            return union_filters(parts) if negated else intersect_filters(*parts)
+        return _to_filter(self.parse_test(node), negated=negated)
 
-    def test(self, node: Node) -> Test | None:
+    def parse_test(self, node: Node) -> Test | None:
         """Parses a comparison of one column with constants. Returns None for any other expression."""
         name, given = function_name(node), arguments(node)
         if node.get("class") == "COMPARISON" and (how := node["type"]) in _MIRRORED:
@@ -76,7 +90,7 @@ class Conditions:
         if (column := self._text_column(given[0])) is None or (texts := self._constants.each_text(given[1:])) is None:
             return None
         if name in _BEGINS:
-            return column, (beginning(texts[0].encode()),), True
+            return column, (prefix_range(texts[0].encode()),), True
         return column, *_parse_like(texts[0], "".join(texts[1:]))
 
     def _parse_comparison(self, left: Node, how: str, right: Node) -> Test | None:
@@ -100,28 +114,28 @@ class Conditions:
             _AT_MOST: [below, equal],
             _AT_LEAST: [equal, above],
         }
-        return column, united(ranges[how]), True
+        return column, merge_ranges(ranges[how]), True
 
     def _parse_membership(self, left: Node, texts: Callable[[], list[str] | None]) -> Test | None:
         if (column := self._text_column(left)) is None or (values := texts()) is None:
             return None
-        return column, united(point(text.encode()) for text in values), True
+        return column, merge_ranges(point(text.encode()) for text in values), True
 
     def _text_column(self, node: Node) -> Column | None:
         column = self._resolve(node)
         return None if column is None or column.type == TIME else column
 
 
-def both(left: Filter, right: Filter) -> Filter:
+def intersect_filters(left: Filter, right: Filter) -> Filter:
     cases = (
-        {column: common(first.get(column, ALL), second.get(column, ALL)) for column in (*first, *second)}
+        {column: intersect_ranges(first.get(column, ALL), second.get(column, ALL)) for column in (*first, *second)}
         for first in left
         for second in right
     )
     return _widen_to_fit(tuple(case for case in cases if all(case.values())))
 
 
-def either(filters: Iterable[Filter]) -> Filter:
+def union_filters(filters: Iterable[Filter]) -> Filter:
     cases = tuple(case for branch in filters for case in branch)
     return _widen_to_fit(cases) if all(cases) else EVERY_ROW
 
@@ -154,7 +168,7 @@ def _parse_like(pattern: str, escape: str) -> tuple[Ranges, bool]:
         if pattern[index] == escape:
             index += 1
         elif pattern[index] in "%_":
-            return (beginning(fixed.encode()),), escape != "%" and not pattern[index:].strip("%")
+            return (prefix_range(fixed.encode()),), escape != "%" and not pattern[index:].strip("%")
         fixed, index = fixed + pattern[index : index + 1], index + 1
     return (point(fixed.encode()),), True
 

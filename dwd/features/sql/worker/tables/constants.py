@@ -8,8 +8,8 @@ import duckdb
 
 from dwd.features.sql.core.tables import TEXT, TIME
 from dwd.features.sql.guard.checked import Checked, Node
-from dwd.features.sql.guard.tree import arguments, function_name, nodes
-from dwd.features.sql.worker.syntax.expressions import printed, select
+from dwd.features.sql.guard.tree import arguments, function_name, walk_nodes
+from dwd.features.sql.worker.syntax.expressions import render_sql, select
 
 EVALUATIONS_MAX = 32
 _CLASSES = frozenset({"CONSTANT", "PARAMETER", "CAST", "TYPE", "CASE", "CONJUNCTION", "OPERATOR"})
@@ -35,7 +35,7 @@ class Constants:
         self._connection, self._values = connection, checked.values
         self._known: dict[int, duckdb.DuckDBPyRelation] = {}
         self._evaluations_max = EVALUATIONS_MAX
-        aliases = {name.lower() for node in nodes(checked.tree) for name in _aliases(node)}
+        aliases = {name.lower() for node in walk_nodes(checked.tree) for name in _aliases(node)}
         self._clock_words = frozenset() if checked.reads or checked.views else _CLOCK_WORDS - aliases
 
     def text(self, node: Node) -> str | None:
@@ -69,19 +69,19 @@ class Constants:
         unix_us: int | None = relation.project("epoch_us(CAST(#1 AS TIMESTAMPTZ))").fetchall()[0][0]
         return unix_us
 
-    def give_up(self) -> None:
+    def disable_evaluation(self) -> None:
         """Rolls back the failed transaction. Afterward, only string literals and parameters count as constants."""
         self._connection.rollback()
         self._known, self._evaluations_max = {}, 0
 
     def _evaluate(self, node: Node) -> duckdb.DuckDBPyRelation | None:
         new = id(node) not in self._known and len(self._known) < self._evaluations_max
-        if new and all(map(self._is_fixed, nodes(node))):
+        if new and all(map(self._is_fixed, walk_nodes(node))):
             if not self._known:
                 self._connection.begin()  # the query runs in it too, and so has the same now()
-            names = (child["identifier"] for child in nodes(node) if "identifier" in child)
+            names = (child["identifier"] for child in walk_nodes(node) if "identifier" in child)
             values = {name: self._values.get(name) for name in names}
-            part = printed(self._connection, select(node))
+            part = render_sql(self._connection, select(node))
             # nosemgrep: sql-from-values - a part of the caller's own statement, which the guard has checked
             self._known[id(node)] = self._connection.sql(part, params=values)
         return self._known.get(id(node))

@@ -18,8 +18,8 @@ from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.scans import EVERY_ROW, NAMED_MAX, Filter, Scan, may_be_bucket
 from dwd.features.sql.core.tables import OBJECT_VERSIONS, OBJECTS, TEXT
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tree import PLAIN_SELECT, children, nodes
-from dwd.features.sql.worker.tables.conditions import Conditions, both, either
+from dwd.features.sql.guard.tree import PLAIN_SELECT, children, walk_nodes
+from dwd.features.sql.worker.tables.conditions import Conditions, intersect_filters, union_filters
 from dwd.features.sql.worker.tables.constants import Constants
 
 _SELECT = "SELECT_NODE"
@@ -49,20 +49,20 @@ class _Use:
         return name.lower()
 
 
-def scan_of(table: Table, tree: Node, constants: Constants) -> Scan:
+def plan_scan(table: Table, tree: Node, constants: Constants) -> Scan:
     """Plans the scan of one table, with column and filter pushdown. Raises duckdb.Error as `Constants` does."""
     named = _find_named_buckets(tree, constants) if table.name in {OBJECTS.name, OBJECT_VERSIONS.name} else ()
-    selects = (node for node in nodes(tree) if node.get("type") == _SELECT)
+    selects = (node for node in walk_nodes(tree) if node.get("type") == _SELECT)
     uses = [use for select in selects for use in _find_uses(select) if use.table.get("resolved") == table.name]
     every = tuple(column.name for column in table.columns)
-    if len(uses) != sum(node.get("resolved") == table.name for node in nodes(tree)):
+    if len(uses) != sum(node.get("resolved") == table.name for node in walk_nodes(tree)):
         return Scan(table=table.name, columns=every, named=named)
-    names = {name.lower() for node in nodes(tree) for name in _names(node)}
+    names = {name.lower() for node in walk_nodes(tree) for name in _names(node)}
     whole = any(_needs_every_column(use, tree) for use in uses)
     return Scan(
         table=table.name,
         columns=every if whole else tuple(name for name in every if name in names) or every[:1],
-        filter=either(_build_filter(use, table, constants) for use in uses),
+        filter=union_filters(_build_filter(use, table, constants) for use in uses),
         named=named,
         distinct=all(map(_is_distinct, uses)),
     )
@@ -95,14 +95,14 @@ def _build_filter(use: _Use, table: Table, constants: Constants) -> Filter:
         *qualifier, name = [part.lower() for part in node.get("column_names", ("",))]
         return columns.get(name) if qualifier == [use.alias] or not (qualifier or use.shares_names) else None
 
-    return reduce(both, map(Conditions(constants, resolve).filter, use.conditions), EVERY_ROW)
+    return reduce(intersect_filters, map(Conditions(constants, resolve).build_filter, use.conditions), EVERY_ROW)
 
 
 def _is_distinct(use: _Use) -> bool:
     """Returns whether the use is a SELECT DISTINCT of plain columns, from this table alone."""
     select = use.select
     first, *others = select.get("modifiers", ({},))
-    classes = {node.get("class") for part in (*select["select_list"], *others) for node in nodes(part)}
+    classes = {node.get("class") for part in (*select["select_list"], *others) for node in walk_nodes(part)}
     return (
         first == {"type": "DISTINCT_MODIFIER"}
         and select["from_table"] is use.table
@@ -130,7 +130,7 @@ def _get_qualifiers(node: Node) -> list[str]:
 
 def _needs_every_column(use: _Use, tree: Node) -> bool:
     """Returns whether a star, a position or the whole row stands for the table's columns."""
-    for node in nodes(tree):
+    for node in walk_nodes(tree):
         last = (*node.get("column_names", ())[-1:], *_get_qualifiers(node)[-1:], node.get("relation_name", ""))
         if use.alias in map(str.lower, last):
             return True
@@ -155,7 +155,7 @@ def _find_named_buckets(tree: Node, constants: Constants) -> tuple[str, ...]:
     conditions = Conditions(
         constants, lambda node: _BUCKET if node.get("column_names", ("",))[-1].lower() == _BUCKET.name else None
     )
-    tests = filter(None, map(conditions.test, nodes(tree)))
+    tests = filter(None, map(conditions.parse_test, walk_nodes(tree)))
     values = {span.first.decode(errors="replace") for _, ranges, _ in tests for span in ranges if span.is_point}
     names = sorted(filter(may_be_bucket, values))
     if len(names) > NAMED_MAX:

@@ -80,8 +80,8 @@ def stateful_set_of(document: Document) -> StatefulSet:
 def pod_of(document: Document) -> Pod:
     """Parses a pod. Raises InvalidArgument if it does not match the Helm chart."""
     status = document.get("status", {})
-    daemon = named(status.get("containerStatuses", ()), DAEMON) or {}
-    prepare = named(status.get("initContainerStatuses", ()), PREPARE) or {}
+    daemon = find_named_entry(status.get("containerStatuses", ()), DAEMON) or {}
+    prepare = find_named_entry(status.get("initContainerStatuses", ()), PREPARE) or {}
     return Pod(
         uid=document["metadata"]["uid"],
         release=_split_image(daemon_of(document["spec"])["image"])[1],
@@ -95,14 +95,14 @@ def pod_of(document: Document) -> Pod:
 
 def daemon_of(pod_spec: Document) -> Document:
     """Returns the daemon's container. Raises InvalidArgument."""
-    if (container := named(pod_spec["containers"], DAEMON)) is None:
+    if (container := find_named_entry(pod_spec["containers"], DAEMON)) is None:
         raise InvalidArgument(
             "kubernetes.foreign", f"the pods have no container named {DAEMON}", hint="install them with the Helm chart"
         )
     return container
 
 
-def named(entries: list[Document], name: str) -> Document | None:
+def find_named_entry(entries: list[Document], name: str) -> Document | None:
     return next((entry for entry in entries if entry["name"] == name), None)
 
 

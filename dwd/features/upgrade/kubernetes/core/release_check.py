@@ -14,7 +14,7 @@ from dwd.base.errors import Corrupt, NotFound, SafetyRefused
 from dwd.base.installation import Fitness
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import counted
-from dwd.features.upgrade.kubernetes.core.objects import Document, daemon_of, named, unix_ms_of
+from dwd.features.upgrade.kubernetes.core.objects import Document, daemon_of, find_named_entry, unix_ms_of
 
 PREFIX = "examine-"
 CONFIG = "/etc/dwd/dwd.toml"
@@ -27,7 +27,7 @@ FAULT_CHARACTERS_MAX = 200
 _NO_IMAGE = frozenset({"ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"})
 
 
-def current(pod: Document, image: str, now_unix_ms: int) -> str | None:
+def find_current_check(pod: Document, image: str, now_unix_ms: int) -> str | None:
     """Returns the container whose result is valid: one that has not exited, or exited a moment ago.
 
     If no more containers may be added to the pod, the last result is used regardless of its age.
@@ -41,7 +41,7 @@ def current(pod: Document, image: str, now_unix_ms: int) -> str | None:
     return None if stale and len(examiners) < EXAMINATIONS_MAX else str(last)
 
 
-def addition(pod: Document, image: str) -> Document:
+def build_check_patch(pod: Document, image: str) -> Document:
     """Returns the patch that adds an ephemeral container. Raises SafetyRefused if the pod has too many."""
     metadata, daemon, count = pod["metadata"], daemon_of(pod["spec"]), len(_list_check_containers(pod))
     if count >= EXAMINATIONS_MAX:
@@ -60,7 +60,7 @@ def addition(pod: Document, image: str) -> Document:
     return {"metadata": {"resourceVersion": metadata["resourceVersion"]}, "spec": {"ephemeralContainers": [container]}}
 
 
-def answer(pod: Document, container: str, image: str) -> Fitness | None:
+def parse_check_report(pod: Document, container: str, image: str) -> Fitness | None:
     """Returns the container's report, or None until it exits.
 
     Raises NotFound if the image cannot be pulled, and Corrupt if there is no report.
@@ -84,8 +84,8 @@ def answer(pod: Document, container: str, image: str) -> Fitness | None:
         ) from None
 
 
-def report(fitness: Fitness) -> bytes:
-    """Encodes the termination message that `answer` parses. Faults that do not fit are only counted."""
+def encode_check_report(fitness: Fitness) -> bytes:
+    """Encodes the termination message that `parse_check_report` parses. Faults that do not fit are only counted."""
     faults = [fault.encode("ascii", "replace").decode()[:FAULT_CHARACTERS_MAX] for fault in fitness.faults]
     shown, rest = len(faults), list[str]()
     while len(text := to_json(replace(fitness, faults=(*faults[:shown], *rest)))) > REPORT_BYTES_MAX and shown:
@@ -102,5 +102,5 @@ def _list_check_containers(pod: Document) -> list[Document]:
 
 
 def _get_container_state(pod: Document, container: str) -> Document:
-    status = named(pod.get("status", {}).get("ephemeralContainerStatuses", ()), container) or {}
+    status = find_named_entry(pod.get("status", {}).get("ephemeralContainerStatuses", ()), container) or {}
     return dict(status.get("state", {}))

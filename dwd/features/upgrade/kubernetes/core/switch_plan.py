@@ -25,7 +25,7 @@ class Switch:
     """The pod to delete once the controller has seen the patch."""
 
 
-def switch(found: StatefulSet, pods: Mapping[int, Pod], ordinal: int, release: Release) -> Switch:
+def plan_switch(found: StatefulSet, pods: Mapping[int, Pod], ordinal: int, release: Release) -> Switch:
     """Plans the switch of one pod. `pods` holds the existing pods, keyed by ordinal.
 
     Raises NotFound, and SafetyRefused if other pods would change too.

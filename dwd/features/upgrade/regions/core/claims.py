@@ -41,7 +41,7 @@ def require_waivers(consent: Consent, waived: Sequence[str], *, asker: Region, o
         )
 
 
-def claimed(consent: Consent, warrant: Warrant, *, asker: Region, own: Region, after_upgrade: int) -> Claim:
+def acquire_claim(consent: Consent, warrant: Warrant, *, asker: Region, own: Region, after_upgrade: int) -> Claim:
     """Returns the claim of the job. A later job of the same region takes over. Raises PermissionDenied, Conflict."""
     old = consent.claim
     require_consent(consent, warrant.target, asker=asker, own=own)
@@ -62,7 +62,7 @@ def claimed(consent: Consent, warrant: Warrant, *, asker: Region, own: Region, a
     return Claim(region=asker.name, warrant=warrant, after_upgrade=after_upgrade)
 
 
-def shifted(claim: Claim, percent: int, now_ms: int) -> Claim:
+def with_traffic_weight(claim: Claim, percent: int, now_ms: int) -> Claim:
     """Returns the claim with a new traffic weight.
 
     SLOs are counted per minute. The minute in which the weight fell is ignored, because it includes earlier misses.
@@ -76,7 +76,7 @@ def shifted(claim: Claim, percent: int, now_ms: int) -> Claim:
     return replace(claim, percent=percent, shifted_unix_ms=now_ms, judged_since=since)
 
 
-def dismissed(consent: Consent, warrant: Warrant, *, asker: Region, upgraded: bool) -> Consent:
+def release_claim(consent: Consent, warrant: Warrant, *, asker: Region, upgraded: bool) -> Consent:
     """Ends the claim if it belongs to the job in `warrant`. Also ends the consent if the region is `upgraded`."""
     claim = consent.live_claim
     if claim is None or claim.region != asker.name or claim.warrant.job != warrant.job:
@@ -87,7 +87,7 @@ def dismissed(consent: Consent, warrant: Warrant, *, asker: Region, upgraded: bo
     return replace(Consent() if used_up else consent, claim=replace(claim, ended=True))
 
 
-def withdrawn(consent: Consent) -> Consent:
+def withdraw_consent(consent: Consent) -> Consent:
     """Ends the consent, and any claim."""
     return Consent(claim=consent.claim and replace(consent.claim, ended=True))
 
@@ -103,10 +103,10 @@ def has_clients(region: Region) -> bool:
     return region.takes_writes and not region.seeding and not region.successor
 
 
-def takers(matrix: Matrix, region: Region) -> list[Region]:
+def list_takeover_regions(matrix: Matrix, region: Region) -> list[Region]:
     """Returns the other regions that can take this one's clients: reachable, serving and replicating."""
     if not matrix.reports:
         return []
-    lost = matrix.out_of_reach()
-    others = matrix.federation.charter.stand_ins(region)
+    lost = matrix.list_unreachable()
+    others = matrix.federation.charter.rank_failover_targets(region)
     return [peer for peer in others if has_clients(peer) and peer.state is RegionState.ACTIVE and peer.name not in lost]

@@ -30,10 +30,10 @@ class RolloutSpec:
     gates: tuple[int, ...]
     roll: tuple[JobArgument, ...]
 
-    def turns(self, federation: Federation) -> list[Region]:
+    def order_regions(self, federation: Federation) -> list[Region]:
         """Returns the regions in order: by default, witnesses first and the local region last. Raises NotFound."""
         if self.regions:
-            return [federation.charter.named(name) for name in self.regions]
+            return [federation.charter.region_by_name(name) for name in self.regions]
         return [*sorted(federation.others(), key=lambda region: (not region.witness, region.name)), federation.own]
 
 

@@ -42,7 +42,7 @@ def advance_ramp(
     return replace(leg, percent=next_weight, reason="") if in_step else leg
 
 
-def approved(rollout: RegionalRollout, region: str, approval: Approval) -> RegionalRollout:
+def apply_approval(rollout: RegionalRollout, region: str, approval: Approval) -> RegionalRollout:
     """Approves the weight that awaits approval. It is idempotent, and raises Conflict for any other weight."""
     region_step = next((step for step in rollout.legs if step.region == region), None)
     if region_step is not None and approval.percent in {given.percent for given in region_step.approvals}:
@@ -53,4 +53,4 @@ def approved(rollout: RegionalRollout, region: str, approval: Approval) -> Regio
             f"no approval of {approval.percent} % is pending for region {region[:64]}",
             hint="run `dwctl upgrade regions status` to see pending approvals",
         )
-    return rollout.with_leg(replace(region_step, awaits=0, approvals=(*region_step.approvals, approval)))
+    return rollout.with_step(replace(region_step, awaits=0, approvals=(*region_step.approvals, approval)))

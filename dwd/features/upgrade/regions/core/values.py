@@ -65,10 +65,10 @@ class RegionalRollout:
     target: str
     legs: tuple[RegionStep, ...]
 
-    def leg(self, region: str) -> RegionStep:
+    def get_step(self, region: str) -> RegionStep:
         return next(step for step in self.legs if step.region == region)
 
-    def with_leg(self, leg: RegionStep) -> RegionalRollout:
+    def with_step(self, leg: RegionStep) -> RegionalRollout:
         return replace(self, legs=tuple(leg if step.region == leg.region else step for step in self.legs))
 
 

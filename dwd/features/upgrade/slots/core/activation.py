@@ -47,7 +47,7 @@ class ActivationRecord:
     since_unix_ms: int = 0
 
 
-def ordered(activation: ActivationRecord | None, release: str, now_unix_ms: int) -> ActivationRecord:
+def record_activation(activation: ActivationRecord | None, release: str, now_unix_ms: int) -> ActivationRecord:
     """Returns the record after a request to activate `release`."""
     if activation is None:
         return ActivationRecord(release=release, since_unix_ms=now_unix_ms)
@@ -65,7 +65,7 @@ def ordered(activation: ActivationRecord | None, release: str, now_unix_ms: int)
     )
 
 
-def crashed(activation: ActivationRecord, how: str) -> ActivationRecord:
+def record_crash(activation: ActivationRecord, how: str) -> ActivationRecord:
     """Counts an unexpected exit. `how` is a text such as "exit code 1"."""
     counted = replace(activation, crashes=activation.crashes + 1)
     if activation.standing is ActivationStatus.SETTLED:
@@ -73,10 +73,10 @@ def crashed(activation: ActivationRecord, how: str) -> ActivationRecord:
     counted = replace(counted, strikes=activation.strikes + 1)
     if counted.strikes < STRIKES_MAX:
         return counted
-    return given_up(counted, f"crashed {counted.strikes} times, most recently with {how}")
+    return fall_back_to_previous(counted, f"crashed {counted.strikes} times, most recently with {how}")
 
 
-def given_up(activation: ActivationRecord, why: str) -> ActivationRecord:
+def fall_back_to_previous(activation: ActivationRecord, why: str) -> ActivationRecord:
     """Falls back to the previous release, unless this one has settled. `why` is a sentence without its subject."""
     reason = f"{activation.release} {why}"
     back = replace(activation, release=activation.previous, previous=activation.release, was_ready=False, strikes=0)
@@ -91,7 +91,7 @@ def given_up(activation: ActivationRecord, why: str) -> ActivationRecord:
             assert_never(activation.standing)
 
 
-def served(activation: ActivationRecord, seconds: float, *, probation_seconds: float) -> ActivationRecord:
+def record_uptime(activation: ActivationRecord, seconds: float, *, probation_seconds: float) -> ActivationRecord:
     """Updates the status of a release whose daemon became ready `seconds` ago."""
     if activation.standing is ActivationStatus.PROBATION and seconds < probation_seconds:
         return replace(activation, was_ready=True)

@@ -46,7 +46,7 @@ def signed_message(encoded: bytes) -> bytes:
     return _PURPOSE + encoded
 
 
-def verified(encoded: bytes, signature: bytes, trusted: Mapping[str, bytes]) -> tuple[Manifest, str]:
+def verify_manifest(encoded: bytes, signature: bytes, trusted: Mapping[str, bytes]) -> tuple[Manifest, str]:
     """Returns the manifest and the name of the key that signed it.
 
     Raises PermissionDenied (no trusted key did), VersionRefused (a later format), Corrupt, InvalidArgument.

@@ -11,7 +11,7 @@ from dwd.base.ids import NodeId
 from dwd.base.installation import SUPERVISOR_PORT_OFFSET, Fitness, Installation
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.releases import Release, Series
-from dwd.features.upgrade.ports import SWITCH_VALID_SECONDS, Confirm, unconditionally
+from dwd.features.upgrade.ports import SWITCH_VALID_SECONDS, Confirm, confirm_always
 from dwd.features.upgrade.slots.examiner import EXAMINE_SECONDS
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
@@ -52,7 +52,7 @@ class SupervisorClient:
         series = Series(name=reply.series, follows=reply.follows, version=reply.version)
         return Fitness(series=series, faults=tuple(reply.faults))
 
-    async def switch(self, release: Release, confirm: Confirm = unconditionally) -> None:
+    async def switch(self, release: Release, confirm: Confirm = confirm_always) -> None:
         """Requests a switch to the release. The request may have arrived even if this raises Unavailable.
 
         The expiry is in the supervisor's own time, so clock skew does not matter. A supervisor of release 1.1 ignores

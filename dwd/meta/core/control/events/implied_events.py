@@ -46,8 +46,8 @@ _IMPLIED: Mapping[type[object], Callable[[Reader, Any], Iterator[RecordEvent]]] 
 }
 
 
-def implied_by(reader: Reader, command: commands.ClusterCommand, at: At) -> tuple[RecordEvent, ...]:
-    if not table.are_kept(reader):
+def derive_events(reader: Reader, command: commands.ClusterCommand, at: At) -> tuple[RecordEvent, ...]:
+    if not table.is_supported(reader):
         return ()
     if isinstance(command, commands.CreateJob):
         return tuple(of_jobs.create_job(reader, command, at.index))

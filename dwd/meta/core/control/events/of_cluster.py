@@ -49,7 +49,7 @@ def set_setting(reader: Reader, command: commands.SetSetting) -> Iterator[Record
     if before == command.value:
         return
     if command.name.startswith(absences.PREFIX):
-        yield from of_nodes.announce(reader, command)
+        yield from of_nodes.absence_events(reader, command)
     elif command.name.startswith(_RECOVERY):
         text = "The cluster was recovered from the loss of a quorum"
         yield RecordEvent(kind="cluster.recovered", text=text, severity=Severity.WARNING)

@@ -37,18 +37,18 @@ def node_name(reader: Reader, node: int) -> str:
     return hex_id(node) if row is None else str(row[0])
 
 
-def joined(name: str) -> RecordEvent:
+def node_joined_event(name: str) -> RecordEvent:
     return RecordEvent(kind="node.joined", text=f"{name} joined the cluster", about=(subjects.node(name),))
 
 
-def went_down(name: str) -> RecordEvent:
+def node_down_event(name: str) -> RecordEvent:
     about = (subjects.node(name),)
     return RecordEvent(kind="node.down", text=f"{name} stopped answering", about=about, severity=Severity.WARNING)
 
 
 def add_node(reader: Reader, command: commands.AddNode) -> Iterator[RecordEvent]:
     if reader.row("SELECT 1 FROM nodes WHERE node = ?", (command.node,)) is None:
-        yield joined(command.name)
+        yield node_joined_event(command.name)
     else:
         yield from set_liveness(reader, commands.SetNodeLiveness(node=command.node, liveness=Liveness.UP))
 
@@ -78,7 +78,7 @@ def set_liveness(reader: Reader, command: commands.SetNodeLiveness) -> Iterator[
     node = subjects.node(row[0])
     if command.liveness is Liveness.DOWN:
         announced = (kind for absence, kind in _ANNOUNCED.items() if stored_text(reader, key_of(absence, command.node)))
-        yield replace(went_down(row[0]), causes=tuple(Cause(about=node, kinds=(kind,)) for kind in announced))
+        yield replace(node_down_event(row[0]), causes=tuple(Cause(about=node, kinds=(kind,)) for kind in announced))
     else:
         causes = (Cause(about=node, kinds=("node.down",)),)
         yield RecordEvent(kind="node.up", text=f"{row[0]} answers again", about=(node,), causes=causes)
@@ -135,7 +135,7 @@ def _describe_device(reader: Reader, device: DeviceId, node: NodeId) -> tuple[st
     return f"Device {hex_id(device)[:8]} of {name}", (subjects.device(device), subjects.node(name))
 
 
-def announce(reader: Reader, command: SetSetting) -> Iterator[RecordEvent]:
+def absence_events(reader: Reader, command: SetSetting) -> Iterator[RecordEvent]:
     """Yields the events for a change to a node's absence. Maintenance events are recorded elsewhere.
 
     A failover causes an event when it is set and when it is removed, but not when it is updated.

@@ -13,7 +13,7 @@ from dwd.meta.core.control.events.commands import (
     ListEvents,
     Severity,
 )
-from dwd.meta.core.stored_texts import reworded_event
+from dwd.meta.core.stored_texts import reword_event
 from dwd.meta.core.tx import Reader, Row, Value
 
 PAGE_CHARACTERS = 256 * 1024
@@ -25,20 +25,20 @@ _COLUMNS = "event, unix_ms, kind, text, about, severity, cause, asked_by"
 
 def answer(reader: Reader, query: EventQuery) -> EventsAnswer | EventAnswer:
     if isinstance(query, GetEvent):
-        return _read_causal_chain(reader, query.event) if table.are_kept(reader) else EventAnswer()
+        return _read_causal_chain(reader, query.event) if table.is_supported(reader) else EventAnswer()
     return page(reader, query)
 
 
 def page(reader: Reader, query: ListEvents) -> EventsAnswer:
     """Answers ListEvents."""
-    return _read_page(reader, query) if table.are_kept(reader) else EventsAnswer()
+    return _read_page(reader, query) if table.is_supported(reader) else EventsAnswer()
 
 
 def _read_page(reader: Reader, query: ListEvents) -> EventsAnswer:
     ends = reader.row("SELECT (SELECT min(event) FROM events), (SELECT max(event) FROM events)") or (0, 0)
     oldest, newest = ends[0] or 0, ends[1] or 0
     after = max(query.after, _last_before(reader, query.since_unix_ms, oldest, newest))
-    conditions = ["event > ?", "event < ?", "severity >= ?", table.of_kinds(query.kinds)]
+    conditions = ["event > ?", "event < ?", "severity >= ?", table.kinds_condition(query.kinds)]
     values: list[Value] = [
         after,
         query.before or newest + 1,
@@ -103,7 +103,7 @@ def _decode_event(row: Row) -> EventRow:
         event=event,
         unix_ms=unix_ms,
         kind=kind,
-        text=reworded_event(kind, text),
+        text=reword_event(kind, text),
         about=table.subjects_of(about),
         severity=Severity(severity),
         cause=cause,

@@ -19,8 +19,8 @@ def upgrade(tx: Tx) -> None:
         past.append((created, RecordEvent(kind="cluster.created", text=f"Cluster {name} was created")))
     nodes = tx.rows("SELECT name, joined, liveness, liveness_since FROM nodes ORDER BY node")
     for name, joined, liveness, since in nodes:
-        past.append((joined, of_nodes.joined(name)))
+        past.append((joined, of_nodes.node_joined_event(name)))
         if liveness == Liveness.DOWN:
-            past.append((since, of_nodes.went_down(name)))
+            past.append((since, of_nodes.node_down_event(name)))
     for stamp, event in sorted(past, key=lambda pair: pair[0]):
         table.append(tx, event, stamp_ms(stamp))

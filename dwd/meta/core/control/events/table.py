@@ -79,7 +79,7 @@ def create(tx: Tx) -> None:
         tx.run(statement)
 
 
-def are_kept(reader: Reader) -> bool:
+def is_supported(reader: Reader) -> bool:
     return has_version(reader, VERSION)
 
 
@@ -102,7 +102,7 @@ def is_subject(subject: str) -> bool:
     return 0 < len(subject) <= SUBJECT_CHARACTERS_MAX and all(letter >= " " for letter in subject)
 
 
-def recorded(reader: Reader, key: str) -> int:
+def find_by_key(reader: Reader, key: str) -> int:
     """Returns the number of the event with this key, or 0."""
     row = reader.row("SELECT event FROM events WHERE key = ?", (_digest(key),)) if key else None
     return 0 if row is None else int(row[0])
@@ -147,7 +147,7 @@ def subjects_of(column: str) -> tuple[str, ...]:
     return tuple(column.split("\n")) if column else ()
 
 
-def of_kinds(kinds: tuple[str, ...]) -> LiteralString:
+def kinds_condition(kinds: tuple[str, ...]) -> LiteralString:
     """Returns an SQL condition that matches these kinds and their subkinds. `bounds_of` gives its parameters."""
     condition = " OR ".join(["(kind >= ? AND kind < ?)"] * len(kinds)) or "1"
     return f"({condition})"
@@ -163,7 +163,7 @@ def find(reader: Reader, cause: Cause, now_unix_ms: int = 0) -> int:
     latest = "event_subjects WHERE subject = ?" if cause.about else "events WHERE ? = ''"
     row = reader.row(
         f"SELECT event, unix_ms FROM events WHERE event IN (SELECT event FROM {latest} ORDER BY event DESC LIMIT ?)"
-        f" AND {of_kinds(cause.kinds)} ORDER BY event DESC LIMIT 1",
+        f" AND {kinds_condition(cause.kinds)} ORDER BY event DESC LIMIT 1",
         (cause.about, SEARCHED_MAX, *bounds_of(cause.kinds)),
     )
     return 0 if row is None or 0 < cause.within_ms < now_unix_ms - row[1] else int(row[0])
@@ -205,7 +205,7 @@ def record_event(control: Control, command: RecordEvent, at: At, fence: Fence | 
     check(command)
     if fence is not None and not command.key:
         command = replace(command, key="\n".join((subjects.job(fence.job), command.kind, *command.about)))
-    existing = recorded(control.tx, command.key)
+    existing = find_by_key(control.tx, command.key)
     number = existing or write(control, (command,), at, fence)
     return Receipt(index=at.index, stamp=at.stamp, count=number, existed=bool(existing))
 

@@ -20,7 +20,7 @@ def change_iam(control: Control, command: ChangeIam, at: At) -> Receipt:
             local_changes.track(control, command.key, at)
         for edit in command.edits:
             table.apply_edit(control, edit)
-            if accounts.are_shared(control.tx):
+            if accounts.is_replicated(control.tx):
                 only = [attribute.name for attribute in edit.attributes] if edit.verb is Verb.UPDATE else None
                 regions.share(control, edit.kind, edit.name, at, only)
     return Receipt(index=at.index, stamp=at.stamp)

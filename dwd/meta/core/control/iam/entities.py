@@ -51,7 +51,7 @@ class Entity(IntEnum):
         """Returns the attribute by which other entities refer to one of this kind."""
         return f"{self.label}:{name}"
 
-    def among(self, attributes: Attributes) -> list[str]:
+    def list_referenced(self, attributes: Attributes) -> list[str]:
         """Returns the names of the entities of this kind to which the attributes refer."""
         prefix = self.reference("")
         return sorted(key.removeprefix(prefix) for key in attributes if key.startswith(prefix))

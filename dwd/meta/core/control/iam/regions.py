@@ -31,19 +31,19 @@ def account_of(reader: Reader, kind: Entity, name: str) -> Account:
     return accounts.find(reader, of_kind, _PREFIXES.get(kind, "") + name)
 
 
-def knew_key(reader: Reader, name: str) -> bool:
+def was_key_shared(reader: Reader, name: str) -> bool:
     """Returns whether regions share a key with this id, or have done so."""
-    return accounts.are_shared(reader) and bool(account_of(reader, Entity.KEY, name).notes.seen)
+    return accounts.is_replicated(reader) and bool(account_of(reader, Entity.KEY, name).notes.seen)
 
 
 def is_disabled(reader: Reader, notes: Notes) -> bool:
-    return any(value != LIMITED or not table.is_kept(reader) for value in notes.values(DISABLED))
+    return any(value != LIMITED or not table.is_supported(reader) for value in notes.values(DISABLED))
 
 
-def standing_note(reader: Reader, kind: Entity, name: str, *, disabled: bool) -> dict[str, str | None]:
+def disabled_field(reader: Reader, kind: Entity, name: str, *, disabled: bool) -> dict[str, str | None]:
     """Returns the replicated field that says whether a user or key is disabled."""
     attributes = table.attributes(reader, kind, name)
-    has_limits = len(attributes) > len(Entity.ROLE.among(attributes))
+    has_limits = len(attributes) > len(Entity.ROLE.list_referenced(attributes))
     return {DISABLED: "yes" if disabled else LIMITED if has_limits else None}
 
 
@@ -58,28 +58,28 @@ def share(control: Control, kind: Entity, name: str, at: At, only: Iterable[str]
     """Records a local change for replication to other regions."""
     account, changes = account_of(control.tx, kind, name), notes_of(control.tx, kind, name, only)
     if kind.has_own_table:
-        changes |= standing_note(control.tx, kind, name, disabled=is_disabled(control.tx, account.notes))
+        changes |= disabled_field(control.tx, kind, name, disabled=is_disabled(control.tx, account.notes))
     accounts.edit(control, account, changes, at)
 
 
-def begin(control: Control, at: At) -> None:
+def share_existing(control: Control, at: At) -> None:
     """Shares the entities that a cluster has when it becomes a region, apart from users and keys."""
     for kind in _PREFIXES:
         for name in table.names(control.tx, kind):
             share(control, kind, name, at)
 
 
-def show(control: Control, account: Account) -> None:
+def apply_replicated(control: Control, account: Account) -> None:
     """Updates the local IAM table from a replicated record after a merge."""
     kind, name = _entity(account)
     exists = account.notes.values(_BIRTHS.get(kind, _NOTE + CREATED))
     table.write(control, kind, name, _attributes(account.notes) if exists else {})
 
 
-def unshown(reader: Reader) -> list[Account]:
+def list_unapplied(reader: Reader) -> list[Account]:
     """Returns the accounts whose attributes arrived before the table existed."""
     statement = """SELECT kind, name FROM accounts WHERE kind != ? AND instr(notes, '"iam:') ORDER BY 1, 2"""
-    rows = list(reader.rows(statement, (AccountKind.BUCKET,))) if accounts.are_shared(reader) else []
+    rows = list(reader.rows(statement, (AccountKind.BUCKET,))) if accounts.is_replicated(reader) else []
     records = (accounts.find(reader, AccountKind(kind), name) for kind, name in rows)
     return [record for record in records if table.attributes(reader, *_entity(record)) != _attributes(record.notes)]
 

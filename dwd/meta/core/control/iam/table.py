@@ -56,31 +56,31 @@ MIGRATION = Migration(
 )
 
 
-def is_kept(reader: Reader) -> bool:
+def is_supported(reader: Reader) -> bool:
     return has_version(reader, VERSION)
 
 
 def attributes(reader: Reader, kind: Entity, name: str) -> dict[str, str]:
     """Returns an entity's attributes, or an empty dict if it does not exist."""
     statement = "SELECT attribute, value FROM iam WHERE kind = ? AND name = ? ORDER BY 1"
-    return {key: value for key, value in reader.rows(statement, (kind, name))} if is_kept(reader) else {}  # noqa: C416
+    return {key: value for key, value in reader.rows(statement, (kind, name))} if is_supported(reader) else {}  # noqa: C416
 
 
 def names(reader: Reader, kind: Entity, attribute: str = CREATED) -> list[str]:
     """Returns the entities of a kind that have the attribute."""
     statement = "SELECT name FROM iam WHERE attribute = ? AND kind = ? ORDER BY 1"
-    return [name for (name,) in reader.rows(statement, (attribute, kind))] if is_kept(reader) else []
+    return [name for (name,) in reader.rows(statement, (attribute, kind))] if is_supported(reader) else []
 
 
-def described(reader: Reader) -> list[str]:
+def describe_entities(reader: Reader) -> list[str]:
     """Returns the kind and name of everything that has attributes."""
-    rows = reader.rows("SELECT DISTINCT kind, name FROM iam ORDER BY 1, 2") if is_kept(reader) else ()
+    rows = reader.rows("SELECT DISTINCT kind, name FROM iam ORDER BY 1, 2") if is_supported(reader) else ()
     return [f"{Entity(kind).label} {name}" for kind, name in rows]
 
 
 def write(control: Control, kind: Entity, name: str, wanted: Attributes) -> None:
     """Replaces all attributes of an entity. Removing or replacing an identity provider signs its operators out."""
-    if is_kept(control.tx):
+    if is_supported(control.tx):
         old = attributes(control.tx, kind, name) if kind is Entity.PROVIDER else {}
         if old and (any(wanted.get(key) != old.get(key) for key in (CREATED, ISSUER)) or wanted.get(KEYS)):
             end_sign_on(control, name)
@@ -105,10 +105,10 @@ def apply_edit(control: Control, edit: IamEdit) -> None:
     wanted = {key: value for key, value in (attributes(tx, kind, name) | changes).items() if value}
     check_blob("".join(wanted.values()).encode())
     for target_kind, limit in REFERENCES_MAX.items():
-        for target in target_kind.among({key: value for key, value in changes.items() if value}):
+        for target in target_kind.list_referenced({key: value for key, value in changes.items() if value}):
             if not _exists(tx, target_kind, target) and not _is_built_in(target_kind, target):
                 raise not_found(target_kind, target)
-        if len(target_kind.among(wanted)) > limit:
+        if len(target_kind.list_referenced(wanted)) > limit:
             raise Busy("iam.limit", f"a {kind.label} can refer to at most {limit} of the kind {target_kind.label}")
     write(control, kind, name, wanted)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterator
 
-from dwd.base.formats.classification import Classification, Hold, Label, Retention, encode_classification, lowers
+from dwd.base.formats.classification import Classification, Hold, Label, Retention, encode_classification, is_downgrade
 from dwd.base.units import format_period
 
 LABEL, RETENTION, HOLD = "label:", "retention:", "hold:"
@@ -21,7 +21,7 @@ def entries(value: Classification) -> dict[str, Classification]:
     }
 
 
-def united(*values: Classification) -> Classification:
+def merge_classifications(*values: Classification) -> Classification:
     """Returns all labels, all holds, and the longest retention of each class. The order of `values` does not matter."""
     labels = sorted({item for value in values for item in value.labels}, key=_label_order)
     retentions = sorted((item for value in values for item in value.retentions), key=_retention_order)
@@ -33,13 +33,15 @@ def united(*values: Classification) -> Classification:
     )
 
 
-def ended(before: Classification, after: Classification) -> Iterator[str]:
+def describe_removed(before: Classification, after: Classification) -> Iterator[str]:
     """Describes the protections that `after` lacks. A label raised to a stricter class does not count."""
     for label in before.labels:
-        if lowers(frozenset({label.data_class}), after.of(label.prefix, dict([label.tag] if label.tag else []))):
-            yield label.words
+        if is_downgrade(
+            frozenset({label.data_class}), after.classes_of(label.prefix, dict([label.tag] if label.tag else []))
+        ):
+            yield label.description
     for retention in before.retentions:
-        if after.seconds_of(retention.data_class) < retention.seconds:
+        if after.retention_seconds(retention.data_class) < retention.seconds:
             yield f"retention of {retention.data_class} for {format_period(retention.seconds)}"
     remaining = {(hold.name, hold.data_class) for hold in after.holds}
     yield from (

@@ -12,7 +12,7 @@ from dwd.base.settings.frameworks import scope_of
 from dwd.meta.core.control import commands
 from dwd.meta.core.control.commands import SetBucketDocument
 from dwd.meta.core.control.protections import regions, stored
-from dwd.meta.core.control.protections.entries import ended, united
+from dwd.meta.core.control.protections.entries import describe_removed, merge_classifications
 from dwd.meta.core.control.records.commands import SetRecord, SetRecords
 from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.control.settings.table import stored_text
@@ -41,7 +41,7 @@ class Switched:
     by: str
 
 
-def touched_by(reader: Reader, command: commands.ClusterCommand) -> list[Classified | Switched]:
+def find_affected(reader: Reader, command: commands.ClusterCommand) -> list[Classified | Switched]:
     """Returns the protections that a command is about to touch, as they are before it."""
     affected: list[Classified | Switched] = [
         Classified(name=name, before=before, seen=seen)
@@ -56,23 +56,23 @@ def touched_by(reader: Reader, command: commands.ClusterCommand) -> list[Classif
     return affected
 
 
-def complete(control: Control, one: Classified | Switched, at: At) -> None:
+def finish_change(control: Control, one: Classified | Switched, at: At) -> None:
     """Merges, stores and replicates a protection after its command has succeeded, and records what ended."""
     if isinstance(one, Switched):
         regions.share_framework(control, one.name, one.framework, at, on=one.on)
         if one.was_on and not one.on:
             stored.record_ends(control, one.name, [f"enforcement of {one.framework.label}"], at, by=one.by)
     elif (written := stored.read(control.tx, one.name)) is not None:
-        after = written if one.seen else united(written, one.before)
+        after = written if one.seen else merge_classifications(written, one.before)
         if one.name == ALL_BUCKETS:
             _change_all_buckets(control, one.before, after, at)
         else:
-            cluster = stored.of_cluster(control.tx)
+            cluster = stored.read_cluster_wide(control.tx)
             if one.seen:  # the caller may have copied a hold for all buckets that was released since
                 after = replace(after, holds=tuple(h for h in after.holds if not h.everywhere or h in one.before.holds))
             after = _add_inherited(one.before, after, cluster)
             _store_and_replicate(control, one.name, one.before, after, at)
-        stored.record_ends(control, one.name, ended(one.before, after), at)
+        stored.record_ends(control, one.name, describe_removed(one.before, after), at)
 
 
 def _affected_names(command: commands.ClusterCommand) -> Iterator[tuple[str, bool]]:
@@ -97,7 +97,7 @@ def _change_all_buckets(control: Control, before: Classification, after: Classif
     released = {(item.name, item.data_class) for item in before.holds} - {(h.name, h.data_class) for h in after.holds}
     for name in stored.names(control.tx) if changed else ():
         old = stored.read(control.tx, name)
-        if old is not None and changed & old.possible():
+        if old is not None and changed & old.possible_classes():
             holds = tuple(
                 item for item in old.holds if not (item.everywhere and (item.name, item.data_class) in released)
             )
@@ -107,13 +107,13 @@ def _change_all_buckets(control: Control, before: Classification, after: Classif
 
 def _add_inherited(before: Classification, after: Classification, cluster: Classification) -> Classification:
     """Adds the cluster's holds, and its retention for each newly added class that has none of its own."""
-    classes = after.possible()
-    gained = classes - before.possible() - {item.data_class for item in after.retentions if not item.everywhere}
+    classes = after.possible_classes()
+    gained = classes - before.possible_classes() - {item.data_class for item in after.retentions if not item.everywhere}
     inherited = Classification(
         retentions=tuple(item for item in cluster.retentions if item.data_class in gained),
         holds=tuple(item for item in cluster.holds if item.data_class in classes),
     )
-    return united(after, inherited)
+    return merge_classifications(after, inherited)
 
 
 def _store_and_replicate(control: Control, name: str, before: Classification, after: Classification, at: At) -> None:

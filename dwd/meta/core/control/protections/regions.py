@@ -33,7 +33,14 @@ from dwd.base.settings.frameworks import ENABLED, scope_of
 from dwd.meta.core.control.documents import VERSIONING
 from dwd.meta.core.control.events import of_cluster, table
 from dwd.meta.core.control.protections import stored
-from dwd.meta.core.control.protections.entries import HOLD, LABEL, RETENTION, ended, entries, united
+from dwd.meta.core.control.protections.entries import (
+    HOLD,
+    LABEL,
+    RETENTION,
+    describe_removed,
+    entries,
+    merge_classifications,
+)
 from dwd.meta.core.control.replication import accounts
 from dwd.meta.core.control.replication.accounts import DOCUMENT, DOCUMENT_ENCODING, PROTECTIONS
 from dwd.meta.core.control.replication.commands import Account, AccountKind
@@ -48,8 +55,8 @@ _EXCEPTION, _FRAMEWORK = "exception:", "framework:"
 _WHOLE = DOCUMENT + CLASSIFICATION
 
 
-def are_shared(reader: Reader) -> bool:
-    return has_version(reader, RECORDS_VERSION) and accounts.are_shared(reader)
+def is_replicated(reader: Reader) -> bool:
+    return has_version(reader, RECORDS_VERSION) and accounts.is_replicated(reader)
 
 
 def account_of(reader: Reader, name: str) -> Account:
@@ -59,13 +66,13 @@ def account_of(reader: Reader, name: str) -> Account:
 def names(reader: Reader) -> list[str]:
     """Returns the names that have an account."""
     statement = "SELECT name FROM accounts WHERE kind = ? AND name GLOB ? ORDER BY 1"
-    rows = reader.rows(statement, (AccountKind.USER, f"{PROTECTIONS}*")) if are_shared(reader) else ()
+    rows = reader.rows(statement, (AccountKind.USER, f"{PROTECTIONS}*")) if is_replicated(reader) else ()
     return [name.removeprefix(PROTECTIONS) for (name,) in rows]
 
 
-def begin(control: Control, at: At) -> None:
+def start_replication(control: Control, at: At) -> None:
     """Adds all existing protections to their accounts when the cluster becomes a region."""
-    for name in (ALL_BUCKETS, *stored.names(control.tx)) if are_shared(control.tx) else ():
+    for name in (ALL_BUCKETS, *stored.names(control.tx)) if is_replicated(control.tx) else ():
         share(control, name, UNCLASSIFIED, stored.read(control.tx, name) or UNCLASSIFIED, at)
     for (key,) in list(control.tx.rows("SELECT name FROM settings WHERE value = 'on' ORDER BY 1")):
         if scope := scope_of(key):
@@ -75,7 +82,7 @@ def begin(control: Control, at: At) -> None:
 def share(control: Control, name: str, before: Classification, after: Classification, at: At) -> None:
     """Records a local change of classification in the accounts, so that it reaches other regions."""
     tx = control.tx
-    if not are_shared(tx) or before == after == UNCLASSIFIED:
+    if not is_replicated(tx) or before == after == UNCLASSIFIED:
         return
     account = account_of(tx, name)
     changes = _diff_notes(tx, name, account.notes, before, after)
@@ -96,11 +103,11 @@ def share_documents(control: Control, bucket: str, kinds: Iterable[str], at: At)
 
 
 def share_framework(control: Control, name: str, framework: Framework, at: At, *, on: bool) -> None:
-    if are_shared(control.tx):
+    if is_replicated(control.tx):
         accounts.edit(control, account_of(control.tx, name), {_FRAMEWORK + framework: "on" if on else None}, at)
 
 
-def show_account(control: Control, old: Account, new: Account, at: At) -> None:
+def apply_account(control: Control, old: Account, new: Account, at: At) -> None:
     """Updates the local framework settings and classifications to match an account after a merge."""
     name = new.name.removeprefix(PROTECTIONS)
     for framework in Framework:
@@ -110,21 +117,21 @@ def show_account(control: Control, old: Account, new: Account, at: At) -> None:
             _switch_framework(control, name, framework, at, on=is_noted)
         elif is_noted and not was_noted:  # it was enabled here below version 19, and the other region has not seen that
             share_framework(control, name, framework, at, on=True)
-    before = stored.of_cluster(control.tx)
-    show(control, name, at)
-    if stored.of_cluster(control.tx) != before:
+    before = stored.read_cluster_wide(control.tx)
+    update_classification(control, name, at)
+    if stored.read_cluster_wide(control.tx) != before:
         for bucket in stored.names(control.tx):
-            show(control, bucket, at, record=False)
+            update_classification(control, bucket, at, record=False)
 
 
-def show(control: Control, name: str, at: At, *, record: bool = True) -> None:
+def update_classification(control: Control, name: str, at: At, *, record: bool = True) -> None:
     """Updates the stored classification of `name` to match the accounts.
 
     With `record`, it writes an event for each protection that ends.
     """
     tx = control.tx
     if unreadable := [
-        document for document in _find_uncovered_documents(tx, name) if stored.readable(document) is None
+        document for document in _find_uncovered_documents(tx, name) if stored.try_decode(document) is None
     ]:
         if stored.document(tx, name) != unreadable[-1]:
             stored.write_document(control, name, CLASSIFICATION, unreadable[-1], at)
@@ -140,10 +147,10 @@ def show(control: Control, name: str, at: At, *, record: bool = True) -> None:
     ):
         label_notes = {key: encode_classification(entry).decode() for key, entry in labels.items()}
         accounts.edit(control, account_of(tx, name), label_notes, at)
-    stored.record_ends(control, name, ended(before, after) if record else (), at, by=ANOTHER_REGION)
+    stored.record_ends(control, name, describe_removed(before, after) if record else (), at, by=ANOTHER_REGION)
 
 
-def unshown(reader: Reader, name: str) -> Account | None:
+def find_unapplied_account(reader: Reader, name: str) -> Account | None:
     """Returns the account if it is not fully applied, because it arrived before control group version 19."""
     account = account_of(reader, name)
     lacks_framework = any(
@@ -160,7 +167,7 @@ def _diff_notes(
     A copy of the cluster's hold gets no note, so that it ends with that hold. A new hold or retention notes the labels
     of its class again, so that a concurrent removal of a label does not leave it without objects.
     """
-    cluster = UNCLASSIFIED if name == ALL_BUCKETS else stored.of_cluster(reader)
+    cluster = UNCLASSIFIED if name == ALL_BUCKETS else stored.read_cluster_wide(reader)
     old, new, noted = entries(before), entries(after), {note.name for note in notes.kept}
     earlier = entries(_merge_readable(_find_uncovered_documents(reader, name)))
     copies = entries(Classification(holds=cluster.holds))
@@ -169,16 +176,17 @@ def _diff_notes(
     newly_protected |= {
         retention.data_class
         for retention in after.retentions
-        if retention.seconds > before.seconds_of(retention.data_class)
+        if retention.seconds > before.retention_seconds(retention.data_class)
     }
     for key, entry in new.items():
         is_copy = copies.get(key) == entry and key not in earlier
-        if not is_copy and (key not in noted or entry != old.get(key) or entry.possible() & newly_protected):
+        if not is_copy and (key not in noted or entry != old.get(key) or entry.possible_classes() & newly_protected):
             changes[key] = encode_classification(entry).decode()
     exceptions = {
         _EXCEPTION + retention.data_class: str(retention.seconds)
         for retention in cluster.retentions
-        if retention.data_class in after.possible() and after.seconds_of(retention.data_class) < retention.seconds
+        if retention.data_class in after.possible_classes()
+        and after.retention_seconds(retention.data_class) < retention.seconds
     }
     changes |= dict.fromkeys(sorted(key for key in noted - exceptions.keys() if key.startswith(_EXCEPTION)))
     return changes | {key: seconds for key, seconds in exceptions.items() if seconds not in notes.values(key)}
@@ -189,7 +197,7 @@ def _compute_classification(reader: Reader, name: str) -> Classification:
     notes = account_of(reader, name).notes
     noted = (note.value.encode() for note in notes.kept if note.name.startswith((LABEL, RETENTION, HOLD)))
     own = _merge_readable((*noted, *_find_uncovered_documents(reader, name)))
-    cluster, classes = stored.of_cluster(reader), own.possible()
+    cluster, classes = stored.read_cluster_wide(reader), own.possible_classes()
     retentions = tuple(
         retention
         for retention in cluster.retentions
@@ -197,7 +205,7 @@ def _compute_classification(reader: Reader, name: str) -> Classification:
         and str(retention.seconds) not in notes.values(_EXCEPTION + retention.data_class)
     )
     holds = tuple(hold for hold in cluster.holds if hold.data_class in classes)
-    return united(own, Classification(retentions=retentions, holds=holds))
+    return merge_classifications(own, Classification(retentions=retentions, holds=holds))
 
 
 def _find_uncovered_documents(reader: Reader, name: str) -> Iterator[bytes]:
@@ -212,7 +220,7 @@ def _find_uncovered_documents(reader: Reader, name: str) -> Iterator[bytes]:
 
 
 def _merge_readable(documents: Iterable[bytes]) -> Classification:
-    return united(*filter(None, map(stored.readable, documents)))
+    return merge_classifications(*filter(None, map(stored.try_decode, documents)))
 
 
 def _find_bucket_account(reader: Reader, name: str) -> Account:

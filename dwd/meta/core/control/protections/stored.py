@@ -26,7 +26,7 @@ from dwd.meta.core.control import documents
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
 from dwd.meta.core.control.events import table
 from dwd.meta.core.control.events.commands import RecordEvent
-from dwd.meta.core.control.protections.entries import united
+from dwd.meta.core.control.protections.entries import merge_classifications
 from dwd.meta.core.control.rows import BucketState
 from dwd.meta.core.control.state import Control, Part
 from dwd.meta.core.tx import At, Reader
@@ -36,7 +36,7 @@ ENDED = "protection.ended"
 FOLDER = f"{RECORD_KIND}/"
 
 
-def readable(document: bytes) -> Classification | None:
+def try_decode(document: bytes) -> Classification | None:
     """Decodes a classification, or returns None if it is corrupt."""
     try:
         return decode_classification(document)
@@ -49,20 +49,20 @@ def read(reader: Reader, name: str) -> Classification | None:
 
     A corrupt classification is left in place, so that requests keep failing closed.
     """
-    from_document, from_record = readable(document(reader, name)), readable(_read_record(reader, name))
-    return None if from_document is None or from_record is None else united(from_document, from_record)
+    from_document, from_record = try_decode(document(reader, name)), try_decode(_read_record(reader, name))
+    return None if from_document is None or from_record is None else merge_classifications(from_document, from_record)
 
 
-def of_cluster(reader: Reader) -> Classification:
+def read_cluster_wide(reader: Reader) -> Classification:
     """Returns the retentions and holds for all buckets."""
-    return readable(_read_record(reader, ALL_BUCKETS)) or UNCLASSIFIED
+    return try_decode(_read_record(reader, ALL_BUCKETS)) or UNCLASSIFIED
 
 
 def names(reader: Reader) -> list[str]:
     """Returns the buckets that have a classification, also the deleted ones."""
     rows = reader.rows("SELECT path FROM records WHERE path > ? AND path < ?", (FOLDER, f"{RECORD_KIND}0"))
     deleted = {path.removeprefix(FOLDER) for (path,) in rows} - {ALL_BUCKETS}
-    return sorted(deleted.union(documents.holders(reader, CLASSIFICATION)))
+    return sorted(deleted.union(documents.buckets_with_document(reader, CLASSIFICATION)))
 
 
 def document(reader: Reader, bucket: str, kind: str = CLASSIFICATION) -> bytes:
@@ -80,9 +80,9 @@ def write(control: Control, name: str, value: Classification, at: At) -> list[st
     _write_record(control, name, b"" if exists else encode_classification(value), at)
     if not exists:
         return []
-    if united(readable(document(control.tx, name)) or UNCLASSIFIED) != value:
+    if merge_classifications(try_decode(document(control.tx, name)) or UNCLASSIFIED) != value:
         write_document(control, name, CLASSIFICATION, encode_classification(value), at)
-    if not value.keeps or document(control.tx, name, OBJECT_LOCK):
+    if not value.has_retention_or_hold or document(control.tx, name, OBJECT_LOCK):
         return []
     for kind in (VERSIONING, OBJECT_LOCK):
         write_document(control, name, kind, ENABLED, at)

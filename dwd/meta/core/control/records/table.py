@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dwd.base.errors import Busy, Conflict, InvalidArgument
 from dwd.meta.core.control.events import table as events
 from dwd.meta.core.control.events.table import record_event
-from dwd.meta.core.control.keyring_version import require_present
+from dwd.meta.core.control.keyring_version import require_current_key
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow, RecordsAnswer, SetRecord, SetRecords
 from dwd.meta.core.control.state import Control, Part, check_blob, check_name
 from dwd.meta.core.receipt import Receipt
@@ -41,7 +41,7 @@ def upgrade(tx: Tx) -> None:
         tx.run(_TABLE)
 
 
-def are_kept(reader: Reader) -> bool:
+def is_supported(reader: Reader) -> bool:
     return has_version(reader, VERSION)
 
 
@@ -68,7 +68,7 @@ def page(reader: Reader, query: ListRecords) -> RecordsAnswer:
     records: list[RecordRow] = []
     limit, size = max(1, min(query.limit, PAGE_MAX)), 0
     statement = "SELECT path, revision, body, sealed FROM records WHERE path >= ? AND path != ? ORDER BY path"
-    rows = reader.rows(statement, (max(query.prefix, query.after), query.after)) if are_kept(reader) else ()
+    rows = reader.rows(statement, (max(query.prefix, query.after), query.after)) if is_supported(reader) else ()
     for path, revision, body, sealed in rows:
         if not path.startswith(query.prefix):
             break
@@ -100,7 +100,7 @@ def _validate_change(control: Control, change: SetRecord) -> bytes | None:
     path = change.path
     check_name(path, "the name of a record")
     check_blob(change.body, change.sealed or b"")
-    require_present(control, change.sealed or b"")
+    require_current_key(control, change.sealed or b"")
     row = control.tx.row("SELECT revision, sealed FROM records WHERE path = ?", (path,))
     if change.expected not in {None, row[0] if row else ABSENT}:
         raise Conflict(

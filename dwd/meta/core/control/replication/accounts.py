@@ -50,9 +50,9 @@ PAGE_ACCOUNTS, PAGE_BYTES = 100, 256 * KIB
 _SELECT = "SELECT kind, name, identity, notes, changed FROM accounts"
 
 
-def are_shared(reader: Reader) -> bool:
+def is_replicated(reader: Reader) -> bool:
     """Returns whether this cluster is a region that shares accounts."""
-    return schema.are_kept(reader) and reader.row("SELECT 1 FROM account_sums") is not None
+    return schema.is_supported(reader) and reader.row("SELECT 1 FROM account_sums") is not None
 
 
 def find(reader: Reader, kind: AccountKind, name: str, identity: int = 0) -> Account:
@@ -64,7 +64,7 @@ def find(reader: Reader, kind: AccountKind, name: str, identity: int = 0) -> Acc
 def identity_of(reader: Reader, bucket: str) -> int:
     """Returns the federation-wide identity of the local bucket with that name, or 0 if it has none."""
     statement = "SELECT identity FROM bucket_identities WHERE name = ?"
-    row = reader.row(statement, (bucket,)) if schema.are_kept(reader) else None
+    row = reader.row(statement, (bucket,)) if schema.is_supported(reader) else None
     return 0 if row is None else int(row[0])
 
 
@@ -89,10 +89,10 @@ def put(control: Control, old: Account, new: Account, at: At) -> None:
     ((before,),) = tx.rows("SELECT digest FROM account_sums")
     digest = (int.from_bytes(before) - _hash_account(old) + _hash_account(new)) % MODULUS
     tx.run("UPDATE account_sums SET head = ?, digest = ?", (changed, digest.to_bytes(DIGEST_BYTES)))
-    mark_unsettled(control, new)
+    update_pending_flag(control, new)
 
 
-def mark_unsettled(control: Control, account: Account) -> None:
+def update_pending_flag(control: Control, account: Account) -> None:
     """Records whether this region still has to create or delete the account's bucket."""
     if account.kind is AccountKind.BUCKET:
         unsettled = bool(account.notes.values(LIVE)) != (identity_of(control.tx, account.name) == account.identity)
@@ -104,7 +104,7 @@ def mark_unsettled(control: Control, account: Account) -> None:
 def page(reader: Reader, query: ListAccounts) -> AccountsAnswer:
     """Answers ListAccounts. Each bucket is preceded by its protections, and those by the cluster-wide ones."""
     statement = f"{_SELECT} WHERE revoked = ? AND changed > ? ORDER BY changed"
-    changed = reader.rows(statement, (int(query.revoked), query.after)) if are_shared(reader) else ()
+    changed = reader.rows(statement, (int(query.revoked), query.after)) if is_replicated(reader) else ()
     rows, until, more = _take_page(changed, partial(_read_protections, reader))
     accounts = tuple(map(_decode_account, rows))
     boxes = tuple(_read_sealed_secret(reader, account) for account in accounts)
@@ -113,7 +113,7 @@ def page(reader: Reader, query: ListAccounts) -> AccountsAnswer:
 
 def summary(reader: Reader) -> AccountsSummary:
     """Answers SumAccounts."""
-    if not are_shared(reader):
+    if not is_replicated(reader):
         return AccountsSummary(digest=b"", head=Stamp(0), unsettled=())
     ((digest, head),) = reader.rows("SELECT digest, head FROM account_sums")
     rows, _, _ = _take_page(reader.rows(f"{_SELECT} WHERE unsettled = 1 ORDER BY changed DESC"))

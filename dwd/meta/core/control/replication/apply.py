@@ -16,16 +16,16 @@ def apply(control: Control, command: commands.FederationCommand, at: At) -> Rece
     """Applies the command, or raises DwError before the first write."""
     match command:
         case commands.LearnCharter():
-            if federation_config.learn(control, command) and not command.witness:
-                local_changes.begin(control, command.own, at)
-                protections.begin(control, at)
+            if federation_config.store_decided_config(control, command) and not command.witness:
+                local_changes.start_replication(control, command.own, at)
+                protections.start_replication(control, at)
         case commands.VoteOnCharter():
             federation_config.vote(control, command)
         case commands.KeepOutlook():
             check_blob(command.outlook)
             control.tx.run("INSERT OR REPLACE INTO outlook VALUES (1, ?)", (command.outlook,))
             control.touched.add(Part.OUTLOOK)
-        case _ if not accounts.are_shared(control.tx):
+        case _ if not accounts.is_replicated(control.tx):
             raise Conflict("federation.no_accounts", "this cluster shares no users, keys or buckets")
         case commands.MergeAccount():
             merge.merge_account(control, command, at)
@@ -46,7 +46,7 @@ def answer(reader: Reader, query: commands.FederationQuery) -> object:
         case commands.GetCharter():
             return federation_config.charter_row(reader)
         case commands.GetOutlook():
-            return commands.OutlookRow(outlook=federation_config.outlook(reader))
+            return commands.OutlookRow(outlook=federation_config.read_region_health(reader))
         case commands.ListAccounts():
             return accounts.page(reader, query)
         case commands.SumAccounts():

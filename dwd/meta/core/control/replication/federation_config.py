@@ -18,7 +18,7 @@ from dwd.meta.core.control.state import Control, Part, check_blob
 from dwd.meta.core.tx import Reader
 
 
-def learn(control: Control, command: LearnCharter) -> bool:
+def store_decided_config(control: Control, command: LearnCharter) -> bool:
     """Applies LearnCharter. Returns whether this is the cluster's first federation config."""
     check_blob(command.charter)
     row = control.tx.row("SELECT federation, own, revision FROM charter")
@@ -47,15 +47,15 @@ def vote(control: Control, command: VoteOnCharter) -> None:
 def charter_row(reader: Reader) -> CharterRow:
     """Answers GetCharter."""
     statement = "SELECT own, revision, charter, promised, accepted, proposal FROM charter"
-    row = reader.row(statement) if schema.are_kept(reader) else None
+    row = reader.row(statement) if schema.is_supported(reader) else None
     if row is None:
         return CharterRow()
     return CharterRow(own=row[0], revision=row[1], charter=row[2], promised=row[3], accepted=row[4], proposal=row[5])
 
 
-def outlook(reader: Reader) -> bytes:
+def read_region_health(reader: Reader) -> bytes:
     """Returns the health of the regions, as KeepOutlook last stored it."""
-    row = reader.row("SELECT outlook FROM outlook") if schema.are_kept(reader) else None
+    row = reader.row("SELECT outlook FROM outlook") if schema.is_supported(reader) else None
     return b"" if row is None else bytes(row[0])
 
 
@@ -64,7 +64,7 @@ def federation_of(row: CharterRow) -> Federation | None:
     if not row.revision:
         return None
     charter = decode_charter(row.charter)
-    return Federation(own=charter.numbered(row.own), charter=charter)
+    return Federation(own=charter.region_by_number(row.own), charter=charter)
 
 
 def encode_charter(charter: FederationConfig) -> bytes:

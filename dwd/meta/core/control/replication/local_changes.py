@@ -11,7 +11,7 @@ from dwd.meta.core.control.iam import regions as iam
 from dwd.meta.core.control.iam import table as iam_table
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.protections import regions as protections
-from dwd.meta.core.control.protections.stored import readable
+from dwd.meta.core.control.protections.stored import try_decode
 from dwd.meta.core.control.replication import accounts, named_keys
 from dwd.meta.core.control.replication.accounts import ADMIN, AT_REST, BORN, DOCUMENT, LIVE, OWNER, USER
 from dwd.meta.core.control.replication.commands import AccountKind
@@ -25,7 +25,7 @@ REGIONAL_DOCUMENTS = frozenset({NOTIFICATION, SEEDED})
 Changes = dict[str, str | None]
 
 
-def begin(control: Control, own: RegionId, at: At) -> None:
+def start_replication(control: Control, own: RegionId, at: At) -> None:
     """Creates accounts for the existing users, keys and buckets when the cluster becomes a region."""
     control.tx.run("INSERT INTO account_sums VALUES (1, ?, 0, x'')", (own,))
     for statement, record_creation in (
@@ -35,16 +35,16 @@ def begin(control: Control, own: RegionId, at: At) -> None:
     ):
         for (name,) in list(control.tx.rows(statement)):
             record_creation(control, name, at)
-    iam.begin(control, at)
-    named_keys.begin(control, at)
+    iam.share_existing(control, at)
+    named_keys.start_replication(control, at)
 
 
-def implied_by(control: Control, command: commands.ControlCommand) -> list[commands.ControlCommand]:
+def list_implied_commands(control: Control, command: commands.ControlCommand) -> list[commands.ControlCommand]:
     """Returns the commands that `command` implies.
 
     Deleting a user deletes all keys under that name, even those of another user with the same name.
     """
-    if not isinstance(command, commands.DeleteUser) or not accounts.are_shared(control.tx):
+    if not isinstance(command, commands.DeleteUser) or not accounts.is_replicated(control.tx):
         return []
     keys = control.tx.rows("SELECT access_key FROM access_keys WHERE user = ? ORDER BY 1", (command.name,))
     return [commands.DeleteAccessKey(access_key=key) for (key,) in keys]
@@ -52,7 +52,7 @@ def implied_by(control: Control, command: commands.ControlCommand) -> list[comma
 
 def track(control: Control, command: commands.ControlCommand, at: At) -> None:  # noqa: C901 - a table
     """Records the effect of a just-applied command in the replicated accounts."""
-    if not accounts.are_shared(control.tx):
+    if not accounts.is_replicated(control.tx):
         return
     match command:
         case commands.CreateUser():
@@ -110,8 +110,8 @@ def _track_named_keys(control: Control, command: commands.ControlCommand, at: At
 
 
 def _is_replicated_whole(control: Control, command: SetBucketDocument) -> bool:
-    if command.kind == CLASSIFICATION and protections.are_shared(control.tx):
-        return readable(command.document) is None
+    if command.kind == CLASSIFICATION and protections.is_replicated(control.tx):
+        return try_decode(command.document) is None
     return command.kind not in REGIONAL_DOCUMENTS
 
 
@@ -157,7 +157,7 @@ def _record_bucket_deletion(control: Control, name: str, at: At) -> None:
     if account.notes.values(LIVE):
         accounts.edit(control, account, {LIVE: None}, at)
     else:
-        accounts.mark_unsettled(control, account)
+        accounts.update_pending_flag(control, account)
 
 
 def _edit(control: Control, kind: AccountKind, name: str, changes: Changes, at: At) -> None:
@@ -166,12 +166,12 @@ def _edit(control: Control, kind: AccountKind, name: str, changes: Changes, at: 
 
 
 def _encode_status(control: Control, kind: Entity, name: str, standing: int) -> Changes:
-    return iam.standing_note(control.tx, kind, name, disabled=standing != Standing.ENABLED)
+    return iam.disabled_field(control.tx, kind, name, disabled=standing != Standing.ENABLED)
 
 
 def _encode_state(control: Control, kind: Entity, name: str, standing: int = Standing.ENABLED) -> Changes:
     """Returns the notes of a user or a key that was just created or deleted."""
-    attributes = iam.notes_of(control.tx, kind, name) if iam_table.is_kept(control.tx) else {}
+    attributes = iam.notes_of(control.tx, kind, name) if iam_table.is_supported(control.tx) else {}
     return attributes | _encode_status(control, kind, name, standing)
 
 

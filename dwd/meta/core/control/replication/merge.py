@@ -21,7 +21,7 @@ from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
 from dwd.meta.core.control.iam import regions as iam
 from dwd.meta.core.control.iam import table as iam_table
 from dwd.meta.core.control.iam.entities import Entity
-from dwd.meta.core.control.keyring_version import require_present
+from dwd.meta.core.control.keyring_version import require_current_key
 from dwd.meta.core.control.protections import regions as protections
 from dwd.meta.core.control.replication import accounts, named_keys
 from dwd.meta.core.control.replication.accounts import (
@@ -56,16 +56,16 @@ def merge_account(control: Control, command: MergeAccount, at: At) -> None:
     old = accounts.find(control.tx, theirs.kind, theirs.name, theirs.identity)
     new = replace(old, notes=merge_notes(old.notes, theirs.notes))
     _check(new)
-    require_present(control, command.box)
+    require_current_key(control, command.box)
 
     if new != old:
         accounts.put(control, old, new, at)
     if new.kind is not AccountKind.BUCKET:
-        iam.show(control, new)
+        iam.apply_replicated(control, new)
     match new.kind:
-        case AccountKind.USER if new.name.startswith(accounts.PROTECTIONS) and protections.are_shared(control.tx):
-            protections.show_account(control, old, new, at)
-        case AccountKind.USER if new.name.startswith(named_keys.PREFIX) and named_keys.are_shared(control.tx):
+        case AccountKind.USER if new.name.startswith(accounts.PROTECTIONS) and protections.is_replicated(control.tx):
+            protections.apply_account(control, old, new, at)
+        case AccountKind.USER if new.name.startswith(named_keys.PREFIX) and named_keys.is_replicated(control.tx):
             named_keys.reconcile(control, new.name.removeprefix(named_keys.PREFIX), at, new_box=command.box)
         case AccountKind.USER:
             _update_user_row(control, old, new, at)
@@ -74,7 +74,7 @@ def merge_account(control: Control, command: MergeAccount, at: At) -> None:
         case AccountKind.BUCKET:
             _make_bucket(control, new, command, at)
             if accounts.identity_of(control.tx, new.name) == new.identity:
-                show_bucket(control, new, at)
+                update_bucket_row(control, new, at)
 
 
 def _check(account: Account) -> None:
@@ -92,7 +92,7 @@ def _update_user_row(control: Control, old: Account, user: Account, at: At) -> N
     tx, births = control.tx, user.notes.values(BORN)
     if any(note.name == BORN and note not in user.notes.kept for note in old.notes.kept):
         api_tokens.delete_tokens_of(control, user.name)  # even if the name has been reused
-        quotas.forget(control, Holder.USER, user.name)
+        quotas.delete_quota(control, Holder.USER, user.name)
     if births or tx.row("SELECT 1 FROM buckets WHERE owner = ?", (user.name,)):
         standing = Standing.ENABLED if births and not iam.is_disabled(tx, user.notes) else Standing.DISABLED
         tx.run(
@@ -111,7 +111,7 @@ def _resolve_key_conflict(control: Control, old: Account, new: Account, command:
 
     Two regions can import the same key ID at once. The later key replaces the other, with its secret and its user.
     """
-    if not iam_table.is_kept(control.tx):
+    if not iam_table.is_supported(control.tx):
         return command.box
     before, after, theirs = (
         [note for note in account.notes.kept if note.name == USER][-1:] for account in (old, new, command.account)
@@ -135,7 +135,9 @@ def _update_key_row(control: Control, key: Account, box: bytes, at: At) -> None:
         tx.run("DELETE FROM access_keys WHERE access_key = ?", (key.name,))
         iam_table.write(control, Entity.KEY, key.name, {})
         return
-    iam.show(control, key)  # a key that arrived before the table existed must not be enabled without its limits
+    iam.apply_replicated(
+        control, key
+    )  # a key that arrived before the table existed must not be enabled without its limits
     standing = Standing.ENABLED if user_exists and not iam.is_disabled(tx, key.notes) else Standing.DISABLED
     tx.run("UPDATE access_keys SET standing = ? WHERE access_key = ?", (standing, key.name))
     if not tx.changed() and box:
@@ -154,11 +156,11 @@ def _make_bucket(control: Control, bucket: Account, command: MergeAccount, at: A
         (*values, Tier.CLUSTER, Criticality.NORMAL),
     )
     tx.run("INSERT INTO bucket_identities VALUES (?, ?)", (bucket.name, bucket.identity))
-    accounts.mark_unsettled(control, bucket)
+    accounts.update_pending_flag(control, bucket)
     control.touched |= {Part.USERS, Part.BUCKETS}
 
 
-def show_bucket(control: Control, bucket: Account, at: At) -> None:
+def update_bucket_row(control: Control, bucket: Account, at: At) -> None:
     """Updates a bucket's documents and settings to match its account.
 
     The latest of concurrent documents wins. Object lock wins over a concurrent suspension of versioning.
@@ -172,7 +174,7 @@ def show_bucket(control: Control, bucket: Account, at: At) -> None:
         if note.name.startswith(DOCUMENT)
     }
     current = {entry.kind: entry.document for entry in documents.documents(tx, name).documents}
-    by_entries = protections.are_shared(tx)
+    by_entries = protections.is_replicated(tx)
     if OBJECT_LOCK in wanted or (by_entries and OBJECT_LOCK in current):
         wanted[VERSIONING] = ENABLED
     for by_kind in (wanted, current) if by_entries else ():
@@ -191,7 +193,7 @@ def show_bucket(control: Control, bucket: Account, at: At) -> None:
         tx.run("UPDATE buckets SET epoch = ? WHERE name = ? AND state = ?", (at.index, name, BucketState.ACTIVE))
         control.touched.add(Part.BUCKETS)
     if by_entries:
-        protections.show(control, name, at)
+        protections.update_classification(control, name, at)
 
 
 def merge_buckets(control: Control, command: MergeBuckets, at: At) -> None:
@@ -217,14 +219,14 @@ def merge_buckets(control: Control, command: MergeBuckets, at: At) -> None:
     if ending.notes.values(LIVE) or not ending.notes.values(MERGED_INTO):
         accounts.edit(control, ending, {LIVE: None, MERGED_INTO: str(command.into)}, at)
     else:
-        accounts.mark_unsettled(control, ending)
+        accounts.update_pending_flag(control, ending)
     changes = _collect_inherited_settings(ending.notes, staying.notes)
     if staying.notes.values(MERGED_INTO):
         changes |= {LIVE: "yes", MERGED_INTO: None}
     if changes:
         accounts.edit(control, staying, changes, at)
     staying = accounts.find(tx, AccountKind.BUCKET, name, command.into)
-    accounts.mark_unsettled(control, staying)
+    accounts.update_pending_flag(control, staying)
     if accounts.identity_of(tx, name) == command.into:
         owner = staying.notes.values(OWNER)[-1]
         tx.run("INSERT OR IGNORE INTO users VALUES (?, 0, ?, ?)", (owner, Standing.DISABLED, at.stamp))
@@ -232,7 +234,7 @@ def merge_buckets(control: Control, command: MergeBuckets, at: At) -> None:
         if tx.changed():  # the former owner must not hear of the new owner's objects
             tx.run("DELETE FROM bucket_documents WHERE bucket = ? AND kind = ?", (name, NOTIFICATION))
         tx.run("UPDATE buckets SET epoch = ? WHERE name = ? AND state = ?", (at.index, name, BucketState.ACTIVE))
-        show_bucket(control, staying, at)
+        update_bucket_row(control, staying, at)
         control.touched |= {Part.USERS, Part.BUCKETS, Part.QUOTAS}
 
 

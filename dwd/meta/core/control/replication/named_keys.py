@@ -26,8 +26,8 @@ _CREATED, _REPLICATED, _VAULT = "created", "replicated", "vault"
 _DISABLED_IN = f"{DISABLED}:"
 
 
-def are_shared(reader: Reader) -> bool:
-    return has_version(reader, VERSION) and accounts.are_shared(reader)
+def is_replicated(reader: Reader) -> bool:
+    return has_version(reader, VERSION) and accounts.is_replicated(reader)
 
 
 def find_account(reader: Reader, name: str) -> Account:
@@ -41,7 +41,7 @@ def is_replica(account: Account, region: int) -> bool:
 
 def list_accounts(reader: Reader) -> list[Account]:
     """Returns the replicated state of every key in any region. It is empty for a key that was never shared."""
-    if not are_shared(reader):
+    if not is_replicated(reader):
         return []
     shared = reader.rows("SELECT name FROM accounts WHERE kind = ? AND name GLOB ?", (AccountKind.USER, PREFIX + "*"))
     names = {name.removeprefix(PREFIX) for (name,) in shared}
@@ -54,7 +54,7 @@ def list_pending(reader: Reader) -> list[Account]:
     return [account for account in list_accounts(reader) if not account.notes.values(_name_own_note(reader))]
 
 
-def begin(control: Control, at: At) -> None:
+def start_replication(control: Control, at: At) -> None:
     """Shares the keys that a cluster has when it becomes a region."""
     for account in list_accounts(control.tx):
         reconcile(control, account.name.removeprefix(PREFIX), at)
@@ -62,7 +62,7 @@ def begin(control: Control, at: At) -> None:
 
 def share_state(control: Control, name: str, standing: Standing, at: At) -> None:
     """Records in the account that the key was enabled or disabled in this region."""
-    if are_shared(control.tx):
+    if is_replicated(control.tx):
         account = find_account(control.tx, name)
         changes: dict[str, str | None] = {DISABLED: "yes"}
         if standing == Standing.ENABLED:
@@ -77,7 +77,7 @@ def reconcile(control: Control, name: str, at: At, *, new_box: bytes = b"", is_n
     Such a key, or one that `is_new`, starts disabled if it is disabled in any region.
     """
     tx = control.tx
-    if not are_shared(tx):
+    if not is_replicated(tx):
         return
     account, origin = find_account(tx, name), _CREATED
     row = tx.row("SELECT standing, sealed_key FROM named_keys WHERE name = ?", (name,))

@@ -99,7 +99,7 @@ def history(reader: Reader, query: GetSettingsHistory) -> SettingsHistory:
     return SettingsHistory(version=_read_newest_version(reader), changes=changes)
 
 
-def forget(control: Control, scope: Scope) -> None:
+def delete_overrides(control: Control, scope: Scope) -> None:
     """Removes a deleted node's or bucket's overrides. A new bucket of that name inherits only compliance frameworks."""
     if not has_version(control.tx, VERSION):
         return

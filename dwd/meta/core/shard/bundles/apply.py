@@ -27,7 +27,7 @@ def check_joining(shard: Shard, command: PutObject, member: BundleMember, at: At
         raise InvalidArgument("meta.length", f"the member holds {member.plain_length} bytes, not {command.size}")
     if not shard.keeps_bundles():
         raise Conflict(BUNDLE_CLOSED, "this shard keeps no bundles yet; store the object anew")  # stored text
-    if not shard.bounds().holds(command.bucket, command.bundle_key.encode()):
+    if not shard.bounds().contains(command.bucket, command.bundle_key.encode()):
         raise Conflict(BUNDLE_CLOSED, "the shard was split between the members; store the object anew")  # stored text
     if shard.tx.row("SELECT 1 FROM bundles WHERE bundle = ?", (stored.block,)):
         return False
@@ -48,7 +48,7 @@ def join(shard: Shard, command: PutObject, member: BundleMember, at: At, *, firs
 def move_members(shard: Shard, command: MoveMembers, at: At) -> Receipt:
     """Applies MoveMembers, using the members' current references and classes rather than those the proposer saw."""
     stored = command.stored
-    shard.admit_copy(command.bucket, command.key.encode(), command.bucket_epoch)
+    shard.check_key_writable(command.bucket, command.key.encode(), command.bucket_epoch)
     _check_new(shard, stored, at)
     moving = _find_remaining_members(shard, command)
     _check_claims(shard, command, [row for row, _ in moving])

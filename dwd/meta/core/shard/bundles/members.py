@@ -37,18 +37,18 @@ def new_name(bundle: BlockId, at: At) -> BlockId:
     return BlockId(_MARK + at.index.to_bytes(7) + bundle[8:])
 
 
-def is_name(name: BlockId) -> bool:
+def is_member_name(name: BlockId) -> bool:
     """Returns whether `name` identifies a bundle member rather than a block."""
     return name.startswith(_MARK)
 
 
 def find(reader: Reader, name: BlockId) -> MemberRow | None:
     """Returns the member with this name, if any. For a block ID it returns None without a query."""
-    row = reader.row("SELECT * FROM members WHERE name = ?", (name,)) if is_name(name) else None
+    row = reader.row("SELECT * FROM members WHERE name = ?", (name,)) if is_member_name(name) else None
     return None if row is None else _decode_member(row)
 
 
-def of_bundle(reader: Reader, bundle: BlockId) -> list[MemberRow]:
+def list_members(reader: Reader, bundle: BlockId) -> list[MemberRow]:
     """Returns the members in the order of their bytes."""
     return [
         _decode_member(row) for row in reader.rows("SELECT * FROM members WHERE bundle = ? ORDER BY start", (bundle,))
@@ -58,7 +58,7 @@ def of_bundle(reader: Reader, bundle: BlockId) -> list[MemberRow]:
 def open_bundle(shard: Shard, bundle: BlockId, length: int, bucket: str) -> None:
     """Marks a newly added block as a bundle. The same command must `add` a member."""
     shard.tx.run("INSERT INTO bundles VALUES (?, ?, 0)", (bundle, length))
-    shard.use(bucket, packed=-length, stored=-length)
+    shard.add_usage(bucket, packed=-length, stored=-length)
 
 
 def add(shard: Shard, name: BlockId, row: MemberRow) -> None:
@@ -70,7 +70,7 @@ def add(shard: Shard, name: BlockId, row: MemberRow) -> None:
         (name, *place, row.bundle, row.refs, row.bucket, row.key, row.storage_class or None),
     )
     shard.tx.run("UPDATE bundles SET live = live + ? WHERE bundle = ?", (member.length, row.bundle))
-    shard.use(row.bucket, packed=member.plain_length, stored=member.length)
+    shard.add_usage(row.bucket, packed=member.plain_length, stored=member.length)
 
 
 def change_refs(shard: Shard, name: BlockId, change: int) -> None:
@@ -78,19 +78,19 @@ def change_refs(shard: Shard, name: BlockId, change: int) -> None:
     shard.tx.run("UPDATE members SET refs = refs + ? WHERE name = ?", (change, name))
 
 
-def reclass(shard: Shard, name: BlockId, storage_class: str) -> None:
+def set_storage_class(shard: Shard, name: BlockId, storage_class: str) -> None:
     """Marks the member for a move to another storage class. Its bundle stays in the standard class."""
     shard.tx.run("UPDATE members SET class = ? WHERE name = ?", (storage_class or None, name))
 
 
 def remove(shard: Shard, row: MemberRow, at: At) -> bool:
     """Takes a member out of its bundle. Returns whether it was the last: then the caller releases the block."""
-    if last := take_out(shard, row):
+    if last := remove_without_tombstone(shard, row):
         _spend(shard.tx, row.bundle, at)
     return last
 
 
-def take_out(shard: Shard, row: MemberRow) -> bool:
+def remove_without_tombstone(shard: Shard, row: MemberRow) -> bool:
     """Removes a member like `remove`, but leaves no tombstone for an emptied bundle."""
     tx, member = shard.tx, row.member
     sizes = tx.row("SELECT length, live FROM bundles WHERE bundle = ?", (row.bundle,))
@@ -98,11 +98,11 @@ def take_out(shard: Shard, row: MemberRow) -> bool:
         raise InvariantViolation("a member references a missing bundle", block=row.bundle.hex())
     length, live = sizes
     tx.run("DELETE FROM members WHERE name = ?", (member.block,))
-    shard.use(row.bucket, packed=-member.plain_length, stored=-member.length)
+    shard.add_usage(row.bucket, packed=-member.plain_length, stored=-member.length)
     if live > member.length:
         tx.run("UPDATE bundles SET live = ? WHERE bundle = ?", (live - member.length, row.bundle))
         return False
-    shard.use(row.bucket, packed=length, stored=length)
+    shard.add_usage(row.bucket, packed=length, stored=length)
     tx.run("DELETE FROM bundles WHERE bundle = ?", (row.bundle,))
     return True
 

@@ -32,7 +32,7 @@ _WITH_DEAD_BYTES = (
 
 def answer(reader: Reader, query: FindBundle | NextDueBundle) -> BundleAnswer:
     """Finds the requested bundle. The result is empty if the shard's version has no bundles yet."""
-    if not schema.are_kept(reader):
+    if not schema.is_supported(reader):
         return BundleAnswer(bundle=None)
     if isinstance(query, FindBundle):
         return BundleAnswer(bundle=_read_bundle(reader, query.block))
@@ -40,7 +40,7 @@ def answer(reader: Reader, query: FindBundle | NextDueBundle) -> BundleAnswer:
         bounds.require_trimmed(reader)
         row = reader.row(_WITH_DEAD_BYTES, (query.after, query.bucket))
         return BundleAnswer(bundle=_read_bundle(reader, row[0]) if row else None)
-    if bounds.trimming_to(reader) is not None:  # it is not known yet which members other shards use
+    if bounds.read_trim_bounds(reader) is not None:  # it is not known yet which members other shards use
         return BundleAnswer(bundle=None)
     if query.thorough:
         return _search_page(reader, query.after)
@@ -65,7 +65,7 @@ def find_names(reader: Reader, query: FindNames) -> NamesAnswer:
     for block in query.blocks:
         if row := blocks.find_named(reader, block):
             names.append(BlockId(row[blocks.NAME] or block))
-        elif schema.are_kept(reader) and members.find(reader, block):
+        elif schema.is_supported(reader) and members.find(reader, block):
             names.append(block)
     return NamesAnswer(names=tuple(names))
 
@@ -77,7 +77,7 @@ def _read_bundle(reader: Reader, block: BlockId) -> BundleRow | None:
     name = BlockId(row[blocks.NAME] or block)
     living = tuple(
         OwnedMember(member=entry.member, key=entry.key.decode(), storage_class=entry.storage_class)
-        for entry in members.of_bundle(reader, name)
+        for entry in members.list_members(reader, name)
     )
     owned = OwnedBlock(stored=blocks.stored_block(row), bucket=row[blocks.BUCKET], key=row[blocks.KEY].decode())
     claimed = any(foreign.is_claimed(reader, entry.member.block) for entry in living)

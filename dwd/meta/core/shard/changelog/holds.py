@@ -33,7 +33,7 @@ def apply(shard: Shard, command: HistoryCommand, at: At) -> Receipt:
             shard.tx.run(f"{change} WHERE hold = ?", (command.hold,))
         case _:
             assert_never(command)
-    shard.history.forget()
+    shard.history.flush_and_invalidate()
     return Receipt(index=at.index, stamp=at.stamp, more=more)
 
 
@@ -71,6 +71,6 @@ def _trim(shard: Shard, hold: str, through: int, at: At) -> bool:
     tx.run("DELETE FROM history WHERE hold = ? AND (stamp, number) <= (?, ?)", (hold, *last))
     for inline_id, blocks, manifest in owned:
         if tx.row("SELECT 1 FROM history WHERE bucket IS NULL AND inline_id = ?", (inline_id,)) is None:
-            objects.give_up(shard, inline_id, blocks, manifest, at)
+            objects.release_data(shard, inline_id, blocks, manifest, at)
     tx.run("UPDATE holds SET since = max(since, ?), bytes_held = bytes_held - ? WHERE hold = ?", (through, freed, hold))
     return work >= TRIM_ROWS

@@ -62,7 +62,7 @@ def answer(reader: Reader, query: HistoryQuery) -> ImagesAnswer | HoldsAnswer:
     match query:
         case GetHolds():
             return _list_holds(reader)
-        case _ if not schema.is_kept(reader):
+        case _ if not schema.is_supported(reader):
             raise Unavailable("meta.version_needed", f"backups need version {schema.VERSION} of a shard")
         case ScanVersions():
             prefix, limit = query.prefix.encode(), read_objects.page_limit(query.limit)
@@ -77,7 +77,7 @@ def answer(reader: Reader, query: HistoryQuery) -> ImagesAnswer | HoldsAnswer:
 
 
 def _list_holds(reader: Reader) -> HoldsAnswer:
-    rows = reader.rows(_HOLDS) if schema.is_kept(reader) else ()
+    rows = reader.rows(_HOLDS) if schema.is_supported(reader) else ()
     holds = tuple(
         HoldRow(
             hold=hold,
@@ -146,6 +146,6 @@ def _image(reader: Reader, row: Row) -> VersionImage:
         content=content,
         versioned=bool(versioned),
         inline=inline[0] if inline else None,  # lost data fails only this version's backup, not the whole page
-        blocks=tuple(read_objects.place(reader, blocks, 0, 0, b"")) if blocks else (),
+        blocks=tuple(read_objects.locate_extents(reader, blocks, 0, 0, b"")) if blocks else (),
         manifest=manifest or 0,
     )

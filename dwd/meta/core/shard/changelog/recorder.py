@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import LiteralString
 
-from dwd.base.versions import NULL_VERSION, is_displaced, is_draft
+from dwd.base.versions import NULL_VERSION, is_draft, is_hidden_version
 from dwd.meta.core.shard.changelog import schema
 from dwd.meta.core.tx import At, Row, Tx
 
@@ -56,7 +56,7 @@ class ChangelogWriter:
         if holds := self._find_covering_holds(bucket, key, version):
             self.touched[bucket, key, version] = holds
 
-    def inherit(self, bucket: str, key: bytes, version: int, size: int, place: Row, at: At) -> int:
+    def retain_deleted_data(self, bucket: str, key: bytes, version: int, size: int, place: Row, at: At) -> int:
         """Passes a deleted version's data to the holds that cover it, and returns their number.
 
         The version must have been touched. `place` is (inline ID, blocks, manifest).
@@ -72,7 +72,7 @@ class ChangelogWriter:
             if name[2] == NULL_VERSION:
                 image = self._tx.row(_NULL, name[:2])
             else:
-                image = self._tx.row(_DISPLACED if is_displaced(name[2]) else _NAMED, name)
+                image = self._tx.row(_DISPLACED if is_hidden_version(name[2]) else _NAMED, name)
             weight = ROW_BYTES + len(name[1]) + (len(image[_HEADERS]) if image else 0)
             for hold in holds:
                 self._append(_CHANGE, hold, weight, name + (image or _REMOVED), at)
@@ -81,7 +81,7 @@ class ChangelogWriter:
         for hold in self._holds or ():
             if hold.room_bytes < 0:
                 self._tx.run("UPDATE holds SET broken = 1 WHERE hold = ?", (hold.name,))
-                self.forget()
+                self.flush_and_invalidate()
 
     def flush(self) -> None:
         """Writes the sizes of the holds."""
@@ -91,7 +91,7 @@ class ChangelogWriter:
                 self._tx.run(statement, (hold.added_bytes, hold.name))
                 hold.added_bytes = 0
 
-    def forget(self) -> None:
+    def flush_and_invalidate(self) -> None:
         """Writes the sizes of the holds, and reloads the holds on their next use."""
         self.flush()
         self._holds = None
@@ -105,7 +105,7 @@ class ChangelogWriter:
     def _find_covering_holds(self, bucket: str, key: bytes, version: int) -> list[_Hold]:
         if self._holds is None:
             statement = "SELECT hold, bucket, prefix, bytes_max - bytes_held FROM holds WHERE broken = 0 ORDER BY hold"
-            self._holds = [_Hold(*row) for row in self._tx.rows(statement)] if schema.is_kept(self._tx) else []
+            self._holds = [_Hold(*row) for row in self._tx.rows(statement)] if schema.is_supported(self._tx) else []
         if not self._holds or is_draft(version):
             return []
         return [hold for hold in self._holds if hold.bucket in {"", bucket} and key.startswith(hold.prefix)]

@@ -88,7 +88,7 @@ def scan(reader: Reader, query: ScanObjects) -> ObjectColumns:
 
 
 def _read_page(reader: Reader, query: ScanObjects, limit: int) -> ObjectColumns:
-    has_versions = versions.are_kept(reader)
+    has_versions = versions.supports_versioning(reader)
     with_versions = query.versions and has_versions
     cell_of = _CELLS_WITH_VERSIONS if has_versions else _CELLS
     cells = [cell_of[fact] for fact in query.facts]

@@ -25,13 +25,13 @@ def hold_draft(shard: Shard, bucket: str, key: bytes, dot: int, change: ObjectCh
 
 def hold_replicated(shard: Shard, bucket: str, key: bytes, dot: int) -> None:
     """Delays the event that replication has just added, if its key has an undecided draft."""
-    if shard.outbox.changes and bucket in shard.named_by_pacts() and _has_drafts(shard, bucket, key):
+    if shard.outbox.changes and bucket in shard.strong_buckets() and _has_drafts(shard, bucket, key):
         *_, change = shard.outbox.changes.pop()
         shard.tx.run(f"DELETE {_OF_KEY} AND replicated = 1", (bucket, key))
         shard.tx.run("INSERT INTO outbox_drafts VALUES (?, ?, 1, ?, ?)", (bucket, key, dot, _encode(change)))
 
 
-def release(shard: Shard, bucket: str, key: bytes, decree: Decree) -> bool:
+def emit_decided_events(shard: Shard, bucket: str, key: bytes, decree: Decree) -> bool:
     """Emits the events that a chosen Paxos value confirms. Returns whether they include that of its own write."""
     if not shard.outbox.watches(bucket):
         return False
@@ -57,7 +57,7 @@ def release(shard: Shard, bucket: str, key: bytes, decree: Decree) -> bool:
     return last is not None
 
 
-def forget_draft(shard: Shard, bucket: str, key: bytes, dot: int) -> None:
+def discard_draft_event(shard: Shard, bucket: str, key: bytes, dot: int) -> None:
     """Removes a discarded draft's event. After the key's last draft, it emits any delayed replicated event."""
     if not schema.exists(shard.tx):
         return

@@ -58,7 +58,7 @@ def _head(reader: Reader, query: commands.PeekQueue) -> QueueHead:
     limit, size, events = max(1, min(query.limit, PAGE_MAX)), 0, list[QueuedEvent]()
     statement = (
         "SELECT position, key, stamp, details FROM outbox WHERE bucket = ? AND webhook = ?"
-        f" AND {bounds.own_rows(reader)} ORDER BY position, key LIMIT ?"
+        f" AND {bounds.own_rows_sql(reader)} ORDER BY position, key LIMIT ?"
     )
     for position, key, stamp, details in list(reader.rows(statement, (query.bucket, query.webhook, limit + 1))):
         if len(events) == limit or size >= HEAD_BYTES_MAX:

@@ -73,13 +73,13 @@ class Outbox:
                 event = _BY_ACTION.get(origin.action, event)
             wanted: dict[str, list[str]] = {}
             for rule in rules:
-                if rule.wants(event, key.decode()):
+                if rule.matches(event, key.decode()):
                     wanted.setdefault(rule.webhook, []).append(rule.rule_id)
             for webhook, ids in wanted.items():
                 text = encode_details(event, ids, owner, change, origin)
                 row = (bucket, webhook, position, key, at.stamp, text)
                 self._tx.run("INSERT INTO outbox VALUES (?, ?, ?, ?, ?, ?)", row)
-                self.count(bucket, webhook, 1, len(key) + len(text))
+                self.adjust_totals(bucket, webhook, 1, len(key) + len(text))
 
     def apply(self, command: OutboxCommand, at: At) -> Receipt:
         """Removes events or sets a subscription. Raises InvalidArgument for a limit that is out of range."""
@@ -88,7 +88,7 @@ class Outbox:
         self._subscribe(command, at)
         return Receipt(index=at.index, stamp=at.stamp)
 
-    def count(self, bucket: str, webhook: str, events: int, content_bytes: int) -> None:
+    def adjust_totals(self, bucket: str, webhook: str, events: int, content_bytes: int) -> None:
         """Adjusts a queue's totals. `content_bytes` is the size of the events' keys and details."""
         sums = self._sums.setdefault((bucket, webhook), [0, 0])
         sums[0] += events
@@ -125,7 +125,7 @@ class Outbox:
         rows = list(self._tx.rows(statement, (*queue, command.position, command.key.encode(), command.limit)))
         if rows:
             self._tx.run(f"DELETE {_HEAD}", (*queue, *rows[-1][:2]))
-            self.count(*queue, -len(rows), -sum([row[2] for row in rows]))
+            self.adjust_totals(*queue, -len(rows), -sum([row[2] for row in rows]))
         return len(rows)
 
     def _load(self, bucket: str) -> _Subscription:
@@ -145,7 +145,7 @@ def _decode_rules_or_empty(encoded: bytes) -> tuple[Rule, ...]:
         return ()
 
 
-def changes(
+def list_header_events(
     before: bytes, after: bytes, origin: RequestOrigin | None, *, version: int, size: int, etag: str
 ) -> list[ObjectChange]:
     """Returns the events that a change of headers implies.

@@ -58,6 +58,6 @@ def decode_details(text: str) -> Details:
     return Details(*json.loads(text))
 
 
-def creation(version: int, size: int, etag: str, part_count: int) -> ObjectChange:
+def make_creation_change(version: int, size: int, etag: str, part_count: int) -> ObjectChange:
     """Returns the change for a new object. `Outbox.record` adjusts its event type for a copy or a POST upload."""
     return ObjectChange(Event.COMPLETED if part_count else Event.PUT, version, size, etag)

@@ -78,7 +78,7 @@ def sum_nodes(terms: Iterable[Row]) -> tuple[TreeNode, ...]:
     )
 
 
-def place_of(slot: Slot | None) -> tuple[int, bytes, int]:
+def leaf_sort_key(slot: Slot | None) -> tuple[int, bytes, int]:
     """Returns a slot's sort key in leaf order. None sorts first."""
     return (-1, b"", 0) if slot is None else (leaf_of(slot.key.encode()), slot.key.encode(), slot.name)
 
@@ -86,7 +86,7 @@ def place_of(slot: Slot | None) -> tuple[int, bytes, int]:
 def _sum_tree(reader: Reader, query: SumTree) -> TreeAnswer:
     ready = "SELECT 1 FROM shares WHERE bucket = ? AND identity = ? AND own != 0 AND walk_key IS NULL"
     if not reader.row(ready, (query.bucket, query.identity)):
-        raise entries.not_shared(query.bucket)
+        raise entries.make_not_replicated_error(query.bucket)
     if not query.branches:
         statement = "SELECT leaf / ?, digest, versions FROM leaves WHERE bucket = ?"
         return TreeAnswer(nodes=sum_nodes(reader.rows(statement, (FANOUT, query.bucket))))
@@ -98,7 +98,7 @@ def _sum_tree(reader: Reader, query: SumTree) -> TreeAnswer:
 
 def _read_leaf_entries(reader: Reader, query: SurveyLeaves) -> list[Row]:
     statement = f"{_SIGHTINGS} AND (e.key, e.slot) > (?4, ?5) ORDER BY e.key, e.slot LIMIT ?6"
-    after = place_of(query.after)
+    after = leaf_sort_key(query.after)
     rows: list[Row] = []
     for leaf in sorted(set(query.leaves)):
         if leaf >= after[0] and len(rows) <= PAGE_ROWS:
@@ -111,7 +111,7 @@ def _read_failures(reader: Reader, query: SurveyFailures) -> list[Row]:
     debts = reader.rows(
         "SELECT key, slot FROM debts WHERE bucket = ? AND (key, slot) > (?, ?) AND +region = ?"
         " AND parked = ? AND (parked OR reason != '') ORDER BY key, slot LIMIT ?",
-        (query.bucket, *place_of(query.after)[1:], query.region, int(query.parked), PAGE_ROWS + 1),
+        (query.bucket, *leaf_sort_key(query.after)[1:], query.region, int(query.parked), PAGE_ROWS + 1),
     )
     statement = f"{_SIGHTINGS} AND e.key = ?4 AND e.slot = ?5"
     rows = (reader.row(statement, (query.bucket, query.region, leaf_of(key), key, name)) for key, name in list(debts))
@@ -119,7 +119,7 @@ def _read_failures(reader: Reader, query: SurveyFailures) -> list[Row]:
 
 
 def _build_page(reader: Reader, query: SurveyLeaves | SurveyKey | SurveyFailures, rows: list[Row]) -> SightingsAnswer:
-    rules, _ = filters.of_feed(reader, query.bucket, query.region)
+    rules, _ = filters.read_feed_filters(reader, query.bucket, query.region)
     sightings = tuple(_decode_sighting(reader, query.bucket, rules, row) for row in rows[:PAGE_ROWS])
     return SightingsAnswer(sightings=sightings, more=len(rows) > PAGE_ROWS)
 
@@ -129,7 +129,7 @@ def _decode_sighting(reader: Reader, bucket: str, rules: str, row: Row) -> Sight
     return Sighting(
         slot=entry.slot,
         dot=entry.register.dot,
-        dated=entry.register.dated,
+        dated=entry.register.client_dot,
         deleted=entry.register.deleted,
         edits=entry.register.notes.seen,
         has_replacement=entry.register.replacement is not None,
@@ -139,5 +139,5 @@ def _decode_sighting(reader: Reader, bucket: str, rules: str, row: Row) -> Sight
         since=Stamp(since),
         delivery=Delivery(delivery),
         reason=reason,
-        left_out=filters.leave_out(reader, bucket, rules, entry),
+        left_out=filters.is_filtered_out(reader, bucket, rules, entry),
     )

@@ -26,15 +26,15 @@ def apply(shard: Shard, command: commands.SharedCommand, at: At) -> Receipt:  # 
     """Applies the command, or raises DwError before the first write."""
     match command:
         case commands.SetWriteGate():
-            bucket_configs.follow(shard, command)
+            bucket_configs.update_configs(shard, command)
             shard.set_write_gate(command.revision, command.refusal)
             return Receipt(index=at.index, stamp=at.stamp)
         case commands.ShareBucket():
-            return bucket_setup.share_bucket(shard, command, at)
+            return bucket_setup.start_replication(shard, command, at)
         case commands.ForgetBucket():
-            return bucket_setup.forget_bucket(shard, command, at)
+            return bucket_setup.delete_replication_state(shard, command, at)
         case _ if not shard.region_for(command.bucket):
-            raise entries.not_shared(command.bucket)
+            raise entries.make_not_replicated_error(command.bucket)
         case commands.MergeRemote() if is_draft(command.slot):
             return drafts.receive(shard, command, at)
         case commands.MergeRemote():
@@ -46,9 +46,9 @@ def apply(shard: Shard, command: commands.SharedCommand, at: At) -> Receipt:  # 
         case commands.AdvanceFeed():
             return feed.advance(shard.tx, command, at)
         case commands.SettleDebts():
-            return feed.settle(shard.tx, command, at)
+            return feed.update_retry_queue(shard.tx, command, at)
         case commands.AdoptVersions():
-            return bucket_setup.adopt_versions(shard, command, at)
+            return bucket_setup.backfill_entries(shard, command, at)
         case commands.CollectTombstones():
             return feed.collect_tombstones(shard, command, at)
         case commands.DropCopies():

@@ -40,7 +40,7 @@ _KEYS = {"debts": "key, slot, region", "entries": "leaf, key, slot", "leaves": "
 """The tables that are cleared in batches, each with the rest of its primary key."""
 
 
-def share_bucket(shard: Shard, command: ShareBucket, at: At) -> Receipt:
+def start_replication(shard: Shard, command: ShareBucket, at: At) -> Receipt:
     """Applies ShareBucket. If the bucket's identity has changed, it is offered to all regions again."""
     tx, bucket = shard.tx, command.bucket
     if command.own in command.peers or not all(0 < number <= REGION_ID_MAX for number in (command.own, *command.peers)):
@@ -72,7 +72,7 @@ def share_bucket(shard: Shard, command: ShareBucket, at: At) -> Receipt:
             "INSERT INTO feeds VALUES (?1, ?2, ?4, ?3, ?5) ON CONFLICT DO UPDATE SET filters = ?3",
             (bucket, region, filters, start, head if region in added else 0),
         )
-    shard.sharing_changed(bucket)
+    shard.invalidate_region(bucket)
     return Receipt(index=at.index, stamp=at.stamp)
 
 
@@ -81,13 +81,13 @@ def first_register(shard: Shard, bucket: str, stamp: int) -> Register:
     return Register(dot=dot_at(stamp, shard.region_for(bucket)))
 
 
-def adopt_versions(shard: Shard, command: AdoptVersions, at: At) -> Receipt:
+def backfill_entries(shard: Shard, command: AdoptVersions, at: At) -> Receipt:
     tx, bucket = shard.tx, command.bucket
     walk = tx.row("SELECT walk_key, walk_stamp FROM shares WHERE bucket = ? AND walk_key IS NOT NULL", (bucket,))
     rows = [] if walk is None else list(tx.rows(_WALK, (bucket, *walk, STEP_ROWS)))
     for key, stamp, is_null, size, etag in rows:
         slot = Slot(key=key.decode(), name=NULL_VERSION if is_null else stamp)
-        if shard.bounds().holds(bucket, key) and entries.find(tx, bucket, slot) is None:
+        if shard.bounds().contains(bucket, key) and entries.find(tx, bucket, slot) is None:
             entries.put(shard, bucket, slot, first_register(shard, bucket, stamp), at, old=None, size=size, etag=etag)
     more = len(rows) == STEP_ROWS
     reached = rows[-1][:2] if more else (None, 0)
@@ -95,12 +95,12 @@ def adopt_versions(shard: Shard, command: AdoptVersions, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, more=more)
 
 
-def forget_bucket(shard: Shard, command: ForgetBucket, at: At) -> Receipt:
+def delete_replication_state(shard: Shard, command: ForgetBucket, at: At) -> Receipt:
     tx, bucket = shard.tx, command.bucket
     tx.run("UPDATE shares SET own = 0 WHERE bucket = ? AND created = ?", (bucket, command.created))
     if not tx.changed():
         return Receipt(index=at.index, stamp=at.stamp)
-    shard.sharing_changed(bucket)
+    shard.invalidate_region(bucket)
     tx.run("DELETE FROM feeds WHERE bucket = ?", (bucket,))
     records = list(
         tx.rows(
@@ -112,7 +112,7 @@ def forget_bucket(shard: Shard, command: ForgetBucket, at: At) -> Receipt:
     for key, name in records:
         slot = Slot(key=key.decode(), name=name)
         if version := slots.find(tx, bucket, slot):
-            slots.vacate(shard, bucket, slot, version, at)
+            slots.remove_version(shard, bucket, slot, version, at)
     more = len(records) == STEP_ROWS
     for table, rest in _KEYS.items():
         first = f"SELECT bucket, {rest} FROM {table} WHERE bucket = ? ORDER BY {rest} LIMIT ?"

@@ -57,7 +57,7 @@ class ConflictRecord:
         return self.loser_row.key
 
     @property
-    def seen(self) -> Stamp:
+    def current_stamp(self) -> Stamp:
         """A value that changes whenever the current side is written, edited or deleted."""
         return NO_DOT if self.current is None else self.current.newest
 
@@ -111,7 +111,7 @@ class CloseConflict:
     versioning: Versioning
     dot: Stamp
     seen: Stamp
-    """`ConflictRecord.seen` when it was decided. Keep.BOTH does not depend on it."""
+    """`ConflictRecord.current_stamp` when it was decided. Keep.BOTH does not depend on it."""
     keep: Keep
     who: str
     automatic: bool = False

@@ -13,7 +13,7 @@ from dataclasses import replace
 from dwd.base.crdt import merkle, resolutions
 from dwd.base.crdt.register import Register, displaces
 from dwd.base.ids import stamp_ms
-from dwd.base.versions import NULL_VERSION, Versioning, displaced_name
+from dwd.base.versions import NULL_VERSION, Versioning, conflict_version_id
 from dwd.meta.core.shard.replication import entries, slots
 from dwd.meta.core.shard.replication.conflict_commands import REPLACEMENTS_VERSION
 from dwd.meta.core.shard.replication.rows import SharedEntry, Slot
@@ -29,7 +29,7 @@ _LATER = (
 )
 
 
-def give_way(
+def record_losing_write(
     shard: Shard, bucket: str, slot: Slot, here: Register, there: Register, found: Version | None, at: At
 ) -> int:
     """Records the local write or deletion that `there` replaces without having seen it.
@@ -38,11 +38,11 @@ def give_way(
     """
     if found is not None and not found.marker:
         # The resolving region also recorded the winner that it replaced, but that may lack edits or never arrive.
-        is_put_aside = resolutions.puts_aside(there, here) and has_version(shard.tx, REPLACEMENTS_VERSION)
+        is_put_aside = resolutions.replaces_client_write(there, here) and has_version(shard.tx, REPLACEMENTS_VERSION)
         is_kept = displaces(there, here) or is_put_aside
         return record(shard, bucket, slot.key, here, there, found, at) if is_kept else 0
-    trace = resolutions.trace_of(here, there) if slot.name == NULL_VERSION else None
-    beside = Slot(key=slot.key, name=displaced_name(here.dot))
+    trace = resolutions.build_deletion_trace(here, there) if slot.name == NULL_VERSION else None
+    beside = Slot(key=slot.key, name=conflict_version_id(here.dot))
     if trace is not None and entries.find(shard.tx, bucket, beside) is None:
         entries.put(shard, bucket, beside, trace, at, old=None)
     return 0
@@ -50,11 +50,18 @@ def give_way(
 
 def record(shard: Shard, bucket: str, key: str, loser: Register, winner: Register, found: Version, at: At) -> int:
     """Adds a conflict record's entry. Returns the version ID for its data, or 0 if the record already exists."""
-    slot, content = Slot(key=key, name=displaced_name(loser.dot)), found.content
+    slot, content = Slot(key=key, name=conflict_version_id(loser.dot)), found.content
     if entries.find(shard.tx, bucket, slot) is not None:
         return 0
     entries.put(
-        shard, bucket, slot, replace(loser, lost_to=winner.dated), at, old=None, size=content.size, etag=content.etag
+        shard,
+        bucket,
+        slot,
+        replace(loser, lost_to=winner.client_dot),
+        at,
+        old=None,
+        size=content.size,
+        etag=content.etag,
     )
     return slot.name
 
@@ -77,28 +84,28 @@ def is_deleted(reader: Reader, bucket: str, key: str, loser: Register, winner: R
     return any(_is_trace(entry) or resolutions.follows_deletion(entry.register, origin) for entry in later)
 
 
-def retract(shard: Shard, bucket: str, key: str, versioning: Versioning, at: At) -> None:
+def undo_resolution(shard: Shard, bucket: str, key: str, versioning: Versioning, at: At) -> None:
     """Undoes a resolution write that restored what a client deleted. Its data becomes a conflict record again."""
     slot = Slot(key=key, name=NULL_VERSION)
     old = entries.find(shard.tx, bucket, slot)
-    if old is None or not resolutions.restores(old.register):
+    if old is None or not resolutions.holds_restored_version(old.register):
         return
     version = slots.find(shard.tx, bucket, slot)
     if version is None or not any(map(_is_trace, _find_successors(shard.tx, bucket, key, old.register))):
         return
     if version.lock.protects(stamp_ms(at.stamp)):
         return
-    tombstone = resolutions.overrule(old.register, entries.upcoming_dot(shard, bucket, at), deleted=True)
+    tombstone = resolutions.build_resolution(old.register, entries.upcoming_dot(shard, bucket, at), deleted=True)
     keep_as = record(shard, bucket, key, old.register, tombstone, version, at)
-    slots.refill(shard, bucket, slot, None, at, versioning=versioning, keep_as=keep_as)
+    slots.replace_version(shard, bucket, slot, None, at, versioning=versioning, keep_as=keep_as)
     entries.put(shard, bucket, slot, tombstone, at, old=old)
 
 
 def _find_successors(reader: Reader, bucket: str, key: str, register: Register) -> Iterator[SharedEntry]:
     origin, raw = resolutions.origin_of(register), key.encode()
-    rows = list(reader.rows(_LATER, (bucket, merkle.leaf_of(raw), raw, displaced_name(origin), SUCCESSORS_MAX)))
+    rows = list(reader.rows(_LATER, (bucket, merkle.leaf_of(raw), raw, conflict_version_id(origin), SUCCESSORS_MAX)))
     return (entry for entry in map(entries.entry_of, rows) if resolutions.has_seen(entry.register, origin))
 
 
 def _is_trace(entry: SharedEntry) -> bool:
-    return entry.register.deleted and entry.slot.name == displaced_name(entry.register.dot)
+    return entry.register.deleted and entry.slot.name == conflict_version_id(entry.register.dot)

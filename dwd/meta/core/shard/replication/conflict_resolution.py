@@ -13,9 +13,9 @@ from dataclasses import replace
 from dwd.base.crdt.clock import region_of
 from dwd.base.crdt.notes import UNEDITED, edit_notes
 from dwd.base.crdt.register import Register, Replacement
-from dwd.base.crdt.resolutions import origin_of, overrule
+from dwd.base.crdt.resolutions import build_resolution, origin_of
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
-from dwd.base.versions import NULL_VERSION, UNLOCKED, Versioning, displaced_name
+from dwd.base.versions import NULL_VERSION, UNLOCKED, Versioning, conflict_version_id
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import blocks, objects, quotas, versions
 from dwd.meta.core.shard.replication import conflict_records, entries, read_conflicts, slots, version_notes
@@ -28,7 +28,7 @@ from dwd.meta.core.shard.replication.conflict_commands import (
     Keep,
 )
 from dwd.meta.core.shard.replication.rows import Content, Slot
-from dwd.meta.core.shard.state import Shard, check_facts, check_sealing
+from dwd.meta.core.shard.state import Shard, check_key_envelope, check_metadata
 from dwd.meta.core.tx import At, Tx, has_version
 
 
@@ -38,7 +38,7 @@ def no_such_conflict(bucket: str) -> NotFound:
     return NotFound("geo.no_such_conflict", "no such conflict is open in this region", hint=hint)
 
 
-def changed() -> Conflict:
+def make_changed_error() -> Conflict:
     """Returns the error for a decision about a version that the key no longer has."""
     return Conflict(
         "geo.conflict_changed",
@@ -51,7 +51,7 @@ def close_conflict(shard: Shard, command: CloseConflict, at: At) -> Receipt:
     """Applies CloseConflict, or raises one of its errors before the first write."""
     bucket, key = command.bucket, command.key.encode()
     shard.admit(bucket, key + command.suffix.encode(), command.bucket_epoch)
-    slot = Slot(key=command.key, name=displaced_name(command.dot))
+    slot = Slot(key=command.key, name=conflict_version_id(command.dot))
     record, version = read_conflicts.find(shard.tx, bucket, slot), slots.find(shard.tx, bucket, slot)
     if record is None or version is None:
         raise no_such_conflict(bucket)
@@ -60,8 +60,8 @@ def close_conflict(shard: Shard, command: CloseConflict, at: At) -> Receipt:
     if command.keep is not Keep.CURRENT and replacement is None:
         replacement = Replacement(suffix=command.suffix, dot=entries.upcoming_dot(shard, bucket, at))
         _write(shard, command, record, version.content, at)
-    slots.vacate(shard, bucket, slot, version, at)
-    closed = overrule(record.loser, entries.upcoming_dot(shard, bucket, at), deleted=True)
+    slots.remove_version(shard, bucket, slot, version, at)
+    closed = build_resolution(record.loser, entries.upcoming_dot(shard, bucket, at), deleted=True)
     closed = replace(closed, replacement=replacement)
     entries.put(shard, bucket, slot, closed, at, old=entries.find(shard.tx, bucket, slot))
     _record_decision(shard.tx, command, record, at)
@@ -72,12 +72,12 @@ def _check(command: CloseConflict, record: ConflictRecord) -> None:
     keep = command.keep
     if bool(command.suffix) != (keep is Keep.BOTH) or (command.merged is not None) != (keep is Keep.MERGED):
         raise InvalidArgument("geo.malformed", "keeping both sides takes a suffix, and merging takes an object")
-    if keep is not Keep.BOTH and record.seen != command.seen:
-        raise changed()
+    if keep is not Keep.BOTH and record.current_stamp != command.seen:
+        raise make_changed_error()
     if _needs_resolution_write(command) and (
         command.versioning is Versioning.ENABLED or record.has_later_version or record.is_overtaken
     ):
-        raise changed()
+        raise make_changed_error()
     if keep is Keep.CURRENT and record.is_early:
         raise Busy(
             "geo.winner_under_way",
@@ -108,8 +108,8 @@ def _write(shard: Shard, command: CloseConflict, record: ConflictRecord, lost: o
         raise Conflict("geo.conflict_key_taken", "the key with that suffix exists", hint="choose another --suffix")
     if sum(source is not None for source in (new.inline, new.blocks, new.manifest)) != 1:
         raise InvalidArgument("geo.malformed", "an object is either inline or in blocks")
-    check_facts(size=new.size, etag=new.etag, headers=new.headers, checksum=new.checksum)
-    check_sealing(new.sealing)
+    check_metadata(size=new.size, etag=new.etag, headers=new.headers, checksum=new.checksum)
+    check_key_envelope(new.sealing)
     versions.check(shard, command.versioning, command.lock)
     blocks.check_new(shard, fresh, at)
     quotas.check(shard, bucket, key, new.size, old, command.versioning, command.room)
@@ -120,7 +120,7 @@ def _write(shard: Shard, command: CloseConflict, record: ConflictRecord, lost: o
         objects.share(shard, new)
     if _needs_resolution_write(command) and record.current is not None:
         restored = record.loser if command.keep is Keep.LOSER else None
-        ruling = overrule(record.current, entries.upcoming_dot(shard, bucket, at), restored=restored)
+        ruling = build_resolution(record.current, entries.upcoming_dot(shard, bucket, at), restored=restored)
         if command.keep is Keep.MERGED and has_version(shard.tx, KEEP_EDITS_VERSION):
             # The result continues the winner's notes, so that edits of the winner in other regions merge into it.
             notes = record.current.notes
@@ -158,8 +158,8 @@ def _write_resolution(shard: Shard, command: CloseConflict, ruling: Register, ne
     keep_as = 0
     if command.keep is Keep.LOSER and old is not None and version is not None and not version.marker:
         keep_as = conflict_records.record(shard, bucket, slot.key, old.register, ruling, version, at)
-    content = Content(size=new.size, etag=new.etag, modified=ruling.dated)
-    slots.refill(shard, bucket, slot, (content, new), at, versioning=command.versioning, keep_as=keep_as)
+    content = Content(size=new.size, etag=new.etag, modified=ruling.client_dot)
+    slots.replace_version(shard, bucket, slot, (content, new), at, versioning=command.versioning, keep_as=keep_as)
     entries.put(shard, bucket, slot, ruling, at, old=old, size=new.size, etag=new.etag)
 
 

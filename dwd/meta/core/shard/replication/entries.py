@@ -46,7 +46,7 @@ def entry_of(row: Row) -> SharedEntry:
     )
 
 
-def not_shared(bucket: str) -> Unavailable:
+def make_not_replicated_error(bucket: str) -> Unavailable:
     """Returns the error for a command that comes before ShareBucket."""
     return Unavailable("geo.not_shared", f"bucket {bucket} is not ready for other regions yet", hint="try again soon")
 
@@ -88,7 +88,7 @@ def put(
     add_to_leaf(tx, bucket, leaf, digest, versions)
 
 
-def uncount(tx: Tx, bucket: str, entry: SharedEntry) -> None:
+def subtract_from_leaf(tx: Tx, bucket: str, entry: SharedEntry) -> None:
     """Subtracts a removed entry from the sum of its leaf."""
     key = entry.slot.key.encode()
     digest = merkle.digest_of(key, entry.slot.name, entry.register, entry.etag)

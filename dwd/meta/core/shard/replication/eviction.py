@@ -6,7 +6,7 @@ from dwd.base.crdt import merkle
 from dwd.base.crdt.clock import lowest_dot
 from dwd.base.crdt.register import Register
 from dwd.base.ids import Stamp, stamp_ms
-from dwd.base.versions import Versioning, is_displaced
+from dwd.base.versions import Versioning, is_hidden_version
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.replication import conflict_records, entries, slots
 from dwd.meta.core.shard.replication.commands import STEP_ROWS, DropCopies
@@ -30,7 +30,7 @@ def drop_copies(shard: Shard, command: DropCopies, at: At) -> Receipt:
             dropped += _withdraw(shard, bucket, entry, copy.lost_to, at)
         elif not tx.row(_OWED, (bucket, key, copy.slot.name)):
             _vacate(shard, bucket, entry, at, keep_as=0, notifies=False)  # the object lives on in other regions
-            entries.uncount(tx, bucket, entry)
+            entries.subtract_from_leaf(tx, bucket, entry)
             primary_key = (bucket, merkle.leaf_of(key), key, copy.slot.name)
             tx.run("DELETE FROM entries WHERE bucket = ? AND leaf = ? AND key = ? AND slot = ?", primary_key)
             dropped += 1
@@ -46,7 +46,7 @@ def _withdraw(shard: Shard, bucket: str, entry: SharedEntry, lost_to: Stamp, at:
     if (version := slots.find(shard.tx, bucket, slot)) is not None:
         if version.lock.protects(stamp_ms(at.stamp)):
             return False
-        if lost_to and not version.marker and not is_displaced(slot.name):
+        if lost_to and not version.marker and not is_hidden_version(slot.name):
             keep_as = conflict_records.record(
                 shard, bucket, slot.key, entry.register, Register(dot=lost_to), version, at
             )
@@ -59,4 +59,6 @@ def _vacate(shard: Shard, bucket: str, entry: SharedEntry, at: At, *, keep_as: i
     if not entry.register.deleted:
         versioned = shard.tx.row(_VERSIONED, (bucket, entry.slot.key.encode()))
         versioning = Versioning.ENABLED if versioned else Versioning.OFF
-        slots.refill(shard, bucket, entry.slot, None, at, versioning=versioning, keep_as=keep_as, notifies=notifies)
+        slots.replace_version(
+            shard, bucket, entry.slot, None, at, versioning=versioning, keep_as=keep_as, notifies=notifies
+        )

@@ -41,7 +41,7 @@ def advance(tx: Tx, command: AdvanceFeed, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp)
 
 
-def settle(tx: Tx, command: SettleDebts, at: At) -> Receipt:
+def update_retry_queue(tx: Tx, command: SettleDebts, at: At) -> Receipt:
     """Applies SettleDebts. An item stays in the retry queue if a later change of its slot is now pending."""
     bucket, region = command.bucket, command.region
     if _read_cursor(tx, bucket, region) is not None:

@@ -13,7 +13,7 @@ from functools import lru_cache
 from dwd.base.crdt.merkle import leaf_of
 from dwd.base.header_format import split_headers
 from dwd.base.ids import RegionId
-from dwd.base.versions import DISPLACED, NULL_VERSION, is_displaced
+from dwd.base.versions import DISPLACED, NULL_VERSION, is_hidden_version
 from dwd.meta.core.shard.replication import entries, slots
 from dwd.meta.core.shard.replication.queries import EntriesAnswer, FindRelatives
 from dwd.meta.core.shard.replication.rows import SharedEntry, Slot
@@ -26,7 +26,7 @@ _VERSIONS = (
 )
 
 
-def of_feed(reader: Reader, bucket: str, region: RegionId) -> tuple[str, int]:
+def read_feed_filters(reader: Reader, bucket: str, region: RegionId) -> tuple[str, int]:
     """Returns a region's filters, and the position up to which earlier ones may have left entries out."""
     row = reader.row("SELECT filters, sifted FROM feeds WHERE bucket = ? AND region = ?", (bucket, region))
     return ("", 0) if row is None else (row[0], row[1])
@@ -37,7 +37,7 @@ def fingerprint(filters: str) -> str:
     return filters and hashlib.blake2b(filters.encode(), digest_size=8).hexdigest()
 
 
-def leave_out(reader: Reader, bucket: str, filters: str, entry: SharedEntry) -> bool:
+def is_filtered_out(reader: Reader, bucket: str, filters: str, entry: SharedEntry) -> bool:
     """Returns whether none of the filters matches the entry."""
     if not filters or entry.register.deleted:
         return False
@@ -49,10 +49,10 @@ def leave_out(reader: Reader, bucket: str, filters: str, entry: SharedEntry) -> 
 
 def rank_of(slot: Slot, dated: int) -> int:
     """Returns a version's sort position within its key. A conflict record gets 0, as it succeeds no version."""
-    return 0 if is_displaced(slot.name) else dated if slot.name == NULL_VERSION else slot.name
+    return 0 if is_hidden_version(slot.name) else dated if slot.name == NULL_VERSION else slot.name
 
 
-def relatives(reader: Reader, query: FindRelatives) -> EntriesAnswer:
+def find_neighbor_versions(reader: Reader, query: FindRelatives) -> EntriesAnswer:
     """Answers FindRelatives."""
     key = query.key.encode()
     row_key = (query.bucket, leaf_of(key), key)

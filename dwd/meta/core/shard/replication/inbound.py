@@ -18,24 +18,24 @@ from dwd.meta.core.shard.replication import version_notes
 from dwd.meta.core.shard.replication.commands import MergeRemote, StageRemote
 from dwd.meta.core.shard.replication.queries import CLOSED, GetArrived
 from dwd.meta.core.shard.replication.rows import Content, Slot
-from dwd.meta.core.shard.state import Shard, check_facts, check_sealing
+from dwd.meta.core.shard.state import Shard, check_key_envelope, check_metadata
 from dwd.meta.core.tx import At, Reader
 
 LEASE_RENEWAL_MS = 3_600_000
 """The leases of earlier parts are renewed this often, so that a long transfer does not lose them."""
 
 
-def content_needed() -> Busy:
+def make_content_needed_error() -> Busy:
     """Returns the error for a version that wins, and came without all of its bytes."""
     return Busy("geo.content_needed", "the bytes of the version are not here yet")
 
 
 def stage(shard: Shard, command: StageRemote, at: At) -> Receipt:
     key, slot = command.key.encode(), Slot(key=command.key, name=command.slot)
-    shard.admit_copy(command.bucket, key, command.bucket_epoch)
+    shard.check_key_writable(command.bucket, key, command.bucket_epoch)
     if not 0 <= command.part < PARTS_MAX:
         raise InvalidArgument("geo.malformed", f"an object has at most {PARTS_MAX} parts")
-    check_sealing(b"", command.salt)
+    check_key_envelope(b"", command.salt)
     classes.check(shard.tx, command.storage_class)
     blocks.check_new(shard, (command.block,), at)
     target = _list_id(command.bucket, slot, command.dot, command.part)
@@ -53,7 +53,7 @@ def stage(shard: Shard, command: StageRemote, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp)
 
 
-def arrived(reader: Reader, query: GetArrived) -> int:
+def read_resume_offset(reader: Reader, query: GetArrived) -> int:
     """Returns the first byte of the version that is not staged."""
     if query.only_part is not None:
         staged = _staged_bytes(reader, _list_id(query.bucket, query.slot, query.dot, query.only_part))
@@ -69,8 +69,8 @@ def arrived(reader: Reader, query: GetArrived) -> int:
 
 def check(shard: Shard, command: MergeRemote, content: Content, at: At) -> None:
     """Raises Busy geo.content_needed unless all bytes are here, InvalidArgument where they do not fit the content."""
-    check_facts(size=content.size, etag=content.etag, headers=content.headers, checksum=content.checksum)
-    check_sealing(content.sealing)
+    check_metadata(size=content.size, etag=content.etag, headers=content.headers, checksum=content.checksum)
+    check_key_envelope(content.sealing)
     version_notes.check_lock(content.lock)
     if any("\n" in part.checksum for part in content.parts):  # a manifest keeps them line by line
         raise InvalidArgument("geo.malformed", "the checksum of a part cannot be read")
@@ -88,10 +88,10 @@ def check(shard: Shard, command: MergeRemote, content: Content, at: At) -> None:
         staged = _enumerate_lists(command, content)
         draining = shard.tx.row("SELECT 1 FROM manifests WHERE manifest = ?", (staged[0][0],))
         if draining or any(_staged_bytes(shard.tx, target) != size for target, size in staged):
-            raise content_needed()
+            raise make_content_needed_error()
 
 
-def take(shard: Shard, command: MergeRemote, content: Content, at: At) -> objects.NewObject:
+def attach_data(shard: Shard, command: MergeRemote, content: Content, at: At) -> objects.NewObject:
     """Attaches the data to the version. `check` must have passed."""
     if command.block is not None:
         blocks.add(shard, (command.block,), command.bucket, command.key.encode(), command.storage_class)
@@ -116,7 +116,7 @@ def _make_manifest(shard: Shard, command: MergeRemote, content: Content, at: At)
     )
     numbered = enumerate(staged, start=1 if content.parts else 0)
     manifest = lists.make_manifest(shard, ((number, target, size) for number, (target, size) in numbered))
-    part_checksums.note(shard.tx, manifest, [part.checksum for part in content.parts])
+    part_checksums.store_checksums(shard.tx, manifest, [part.checksum for part in content.parts])
     return manifest
 
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from dwd.base.crdt.notes import UNEDITED, edit_notes
 from dwd.base.crdt.register import overwrite
-from dwd.base.crdt.resolutions import before_deletion, expire
+from dwd.base.crdt.resolutions import expire, mark_for_deletion
 from dwd.base.ids import stamp_ms
 from dwd.base.versions import NULL_VERSION, Lock
 from dwd.meta.core.shard.replication import entries, version_notes
@@ -22,13 +22,13 @@ Description = tuple[bytes, Lock]
 """The headers and the lock of a version."""
 
 
-def dotted(shard: Shard, bucket: str, at: At) -> At:
+def make_version_time(shard: Shard, bucket: str, at: At) -> At:
     """Returns the time of a new version. In a replicated bucket its stamp is a dot, which includes the region."""
     return At(index=at.index, stamp=entries.upcoming_dot(shard, bucket, at)) if shard.region_for(bucket) else at
 
 
-def written(shard: Shard, bucket: str, key: bytes, name: int, at: At, *, size: int = 0, etag: str = "") -> None:
-    """Records a new version or delete marker. `at` comes from `dotted`."""
+def record_write(shard: Shard, bucket: str, key: bytes, name: int, at: At, *, size: int = 0, etag: str = "") -> None:
+    """Records a new version or delete marker. `at` comes from `make_version_time`."""
     shard.trackers.touch(bucket, key, name)
     if shard.region_for(bucket):
         slot = Slot(key=key.decode(), name=name)
@@ -37,7 +37,7 @@ def written(shard: Shard, bucket: str, key: bytes, name: int, at: At, *, size: i
         entries.put(shard, bucket, slot, register, at, old=old, size=size, etag=etag)
 
 
-def deleted(shard: Shard, bucket: str, key: bytes, name: int, at: At, *, expired: bool = False) -> None:
+def record_deletion(shard: Shard, bucket: str, key: bytes, name: int, at: At, *, expired: bool = False) -> None:
     """Records a version's deletion with a tombstone.
 
     If the version `expired`, the tombstone ranks just above it, and so loses to a newer write in another region.
@@ -49,12 +49,12 @@ def deleted(shard: Shard, bucket: str, key: bytes, name: int, at: At, *, expired
         dot = entries.upcoming_dot(shard, bucket, at)
         current = None if old is None else old.register
         if current is not None and name == NULL_VERSION and has_version(shard.tx, LOSER_DELETED_VERSION):
-            current = before_deletion(current)
+            current = mark_for_deletion(current)
         register = expire(current, dot) if expired and current is not None else overwrite(current, dot, deleted=True)
         entries.put(shard, bucket, slot, register, at, old=old)
 
 
-def edited(
+def record_edit(
     shard: Shard,
     bucket: str,
     key: bytes,
@@ -81,7 +81,7 @@ def edited(
         return
     notes = old.register.notes
     if version_notes.RETENTION in changes:
-        changes[version_notes.COMPLIANCE] = version_notes.compliance_left(notes, stamp_ms(at.stamp))
+        changes[version_notes.COMPLIANCE] = version_notes.make_compliance_note(notes, stamp_ms(at.stamp))
     if notes == UNEDITED:
         notes = edit_notes(notes, old_values, old.register.dot)
     notes = edit_notes(notes, changes, entries.upcoming_dot(shard, bucket, at))

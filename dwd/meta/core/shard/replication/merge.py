@@ -11,13 +11,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from dwd.base.crdt.clock import covers, require_in_time
+from dwd.base.crdt.clock import check_clock_skew, covers
 from dwd.base.crdt.notes import UNEDITED, merge_notes
 from dwd.base.crdt.register import Register, merge
-from dwd.base.crdt.resolutions import missed_edits, origin_of
+from dwd.base.crdt.resolutions import has_missed_edits, origin_of
 from dwd.base.errors import Conflict, InvalidArgument, InvariantViolation, PermissionDenied, Unavailable
 from dwd.base.ids import Stamp, stamp_ms
-from dwd.base.versions import LATEST, NULL_VERSION, UNLOCKED, Versioning, displaced_name, is_displaced
+from dwd.base.versions import LATEST, NULL_VERSION, UNLOCKED, Versioning, conflict_version_id, is_hidden_version
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import quotas, versions
 from dwd.meta.core.shard.outbox import pending_events
@@ -49,26 +49,26 @@ def merge_remote(shard: Shard, command: MergeRemote, at: At) -> Receipt:
         # The tombstone deletes nothing. Storing it again would circulate it between regions forever.
         return Receipt(index=at.index, stamp=at.stamp, existed=True)
     if local is None and not remote.deleted and command.vouched < horizon:
-        raise maybe_deleted()
+        raise make_maybe_deleted_error()
     content = None if remote.deleted else _checked_content(shard, command, version, at)
-    if local is not None and version is not None and not is_displaced(slot.name):
+    if local is not None and version is not None and not is_hidden_version(slot.name):
         _require_unlocked(version, local, remote, at)
 
     keep_as = 0
-    if local is not None and not is_displaced(slot.name):
-        keep_as = conflict_records.give_way(shard, bucket, slot, local, remote, version, at)
-    incoming = None if content is None else (content, inbound.take(shard, command, content, at))
-    slots.refill(shard, bucket, slot, incoming, at, versioning=command.versioning, keep_as=keep_as)
+    if local is not None and not is_hidden_version(slot.name):
+        keep_as = conflict_records.record_losing_write(shard, bucket, slot, local, remote, version, at)
+    incoming = None if content is None else (content, inbound.attach_data(shard, command, content, at))
+    slots.replace_version(shard, bucket, slot, incoming, at, versioning=command.versioning, keep_as=keep_as)
     pending_events.hold_replicated(shard, bucket, slot.key.encode(), remote.dot)
     size, etag = (0, "") if content is None else (content.size, content.etag)
     entries.put(shard, bucket, slot, remote, at, old=old, size=size, etag=etag, source=command.source)
     _propagate_edits(shard, command, local, at)
-    if remote.ruling is not None or is_displaced(slot.name):
-        conflict_records.retract(shard, bucket, slot.key, command.versioning, at)
+    if remote.ruling is not None or is_hidden_version(slot.name):
+        conflict_records.undo_resolution(shard, bucket, slot.key, command.versioning, at)
     return Receipt(index=at.index, stamp=at.stamp, existed=content is None, more=bool(keep_as))
 
 
-def maybe_deleted() -> Conflict:
+def make_maybe_deleted_error() -> Conflict:
     """Returns the error for a version that was last known to exist before tombstones were collected."""
     return Conflict(
         "geo.maybe_deleted",
@@ -79,16 +79,16 @@ def maybe_deleted() -> Conflict:
 
 def _admit(shard: Shard, command: MergeRemote, at: At) -> Stamp:
     """Validates the command, and returns the bucket's horizon: the position of its newest collected tombstone."""
-    shard.admit_copy(command.bucket, command.key.encode(), command.bucket_epoch)
+    shard.check_key_writable(command.bucket, command.key.encode(), command.bucket_epoch)
     row = shard.tx.row("SELECT horizon FROM shares WHERE bucket = ? AND created = ?", (command.bucket, command.created))
     if row is None:
-        raise entries.not_shared(command.bucket)
+        raise entries.make_not_replicated_error(command.bucket)
     if command.slot != NULL_VERSION and command.slot <= LATEST:
         raise InvalidArgument("geo.malformed", f"{command.slot} is no name of a version")
-    if not LATEST < command.register.dated <= command.register.dot:
+    if not LATEST < command.register.client_dot <= command.register.dot:
         raise InvalidArgument("geo.malformed", f"{command.register.dot} is no dot")
     version_notes.check(b"" if command.content is None else command.content.headers, command.register.notes)
-    require_in_time(command.register.newest, at.stamp)
+    check_clock_skew(command.register.newest, at.stamp)
     return Stamp(row[0])
 
 
@@ -98,8 +98,8 @@ def _propagate_edits(shard: Shard, command: MergeRemote, replaced: Register | No
         return
     if not has_version(shard.tx, KEEP_EDITS_VERSION):
         return
-    remote, names = command.register, [displaced_name(replaced.dot)]
-    if remote.notes != UNEDITED and origin_of(remote) == origin_of(replaced) and missed_edits(remote, replaced):
+    remote, names = command.register, [conflict_version_id(replaced.dot)]
+    if remote.notes != UNEDITED and origin_of(remote) == origin_of(replaced) and has_missed_edits(remote, replaced):
         names.append(NULL_VERSION)
     for name in names:
         slot = Slot(key=command.key, name=name)
@@ -124,7 +124,7 @@ def _apply_edits(
     slot, content = Slot(key=command.key, name=command.slot), version.content
     if merged.notes != UNEDITED:
         lock = version_notes.lock_of(merged.notes)
-        slots.describe(
+        slots.set_metadata(
             shard, command.bucket, slot, version, version_notes.headers_with(content.headers, merged.notes), lock, at
         )
     source = command.source if merged == command.register else HERE
@@ -134,13 +134,13 @@ def _apply_edits(
 def _checked_content(shard: Shard, command: MergeRemote, found: versions.Version | None, at: At) -> Content:
     content, key = command.content, command.key.encode()
     if content is None:
-        raise inbound.content_needed()
+        raise inbound.make_content_needed_error()
     inbound.check(shard, command, content, at)
-    if is_displaced(command.slot):
+    if is_hidden_version(command.slot):
         return content
     if command.slot not in {NULL_VERSION, content.modified} or content.modified <= LATEST:
         raise InvalidArgument("geo.malformed", "a version is named by the stamp that it was written at")
-    require_in_time(content.modified, at.stamp)
+    check_clock_skew(content.modified, at.stamp)
     if command.slot != NULL_VERSION or content.marker or content.lock != UNLOCKED:
         _require_versioning(command)
     for name in (content.modified, NULL_VERSION):

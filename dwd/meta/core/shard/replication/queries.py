@@ -123,7 +123,7 @@ class GetKeyState(ShardQuery[KeyStateAnswer]):
 @frozen
 class DeliveryAnswer:
     dot: int = 0
-    """`Register.dated`; 0 where the slot has no entry."""
+    """`Register.client_dot`; 0 where the slot has no entry."""
     reached: tuple[RegionId, ...] = ()
     refused: tuple[RegionId, ...] = ()
     left_out: tuple[RegionId, ...] = ()

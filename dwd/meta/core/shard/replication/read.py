@@ -72,7 +72,7 @@ _PAGE = f"SELECT {entries.COLUMNS} {_OF_KEY} AND slot >= ? ORDER BY slot LIMIT ?
 
 def answer(reader: Reader, query: queries.SharedQuery) -> object:  # noqa: C901, PLR0911, PLR0912 - a table
     """Runs a replication query. Raises Unavailable if the shard's version has no replication tables yet."""
-    if not schema.are_kept(reader):
+    if not schema.is_supported(reader):
         raise Unavailable("meta.version_needed", f"regions need version {schema.VERSION} of a shard")
     if isinstance(query, SurveyQuery):
         return anti_entropy.answer(reader, query)
@@ -84,7 +84,7 @@ def answer(reader: Reader, query: queries.SharedQuery) -> object:  # noqa: C901,
             (horizon,) = reader.row("SELECT horizon FROM shares WHERE bucket = ?", (query.bucket,)) or (0,)
             return queries.EntriesAnswer(entries=tuple(filter(None, matches)), horizon=horizon)
         case queries.FindRelatives():
-            return filters.relatives(reader, query)
+            return filters.find_neighbor_versions(reader, query)
         case queries.GetKeyState():
             return key_state(reader, query)
         case queries.GetDelivery():
@@ -100,7 +100,7 @@ def answer(reader: Reader, query: queries.SharedQuery) -> object:  # noqa: C901,
         case queries.DueDebts():
             return _list_due_retries(reader, query)
         case queries.GetArrived():
-            return queries.ArrivedAnswer(offset=inbound.arrived(reader, query))
+            return queries.ArrivedAnswer(offset=inbound.read_resume_offset(reader, query))
         case queries.GetBacklogs():
             return _sum_backlogs(reader, query.bucket, without_parked=query.without_parked)
         case _:
@@ -140,7 +140,7 @@ def _load_share(reader: Reader, row: Row) -> Share:
                 filters=filters.fingerprint(rules),
             )
             for region, cursor, rules, small, large in reader.rows(
-                _FEEDS.format(own=bounds.own_rows(reader)), (bucket,)
+                _FEEDS.format(own=bounds.own_rows_sql(reader)), (bucket,)
             )
         ),
     )
@@ -150,16 +150,16 @@ def _read_feed_page(reader: Reader, query: queries.FeedPage) -> queries.FeedAnsw
     (until,) = reader.row("SELECT head FROM shares WHERE bucket = ?", (query.bucket,)) or (query.after,)
     parcels: list[Parcel] = []
     weight = 0
-    rules, sifted = filters.of_feed(reader, query.bucket, query.region)
-    rows = reader.rows(_FEED.format(own=bounds.own_rows(reader)), (query.bucket, query.after, STEP_ROWS + 1))
+    rules, sifted = filters.read_feed_filters(reader, query.bucket, query.region)
+    rows = reader.rows(_FEED.format(own=bounds.own_rows_sql(reader)), (query.bucket, query.after, STEP_ROWS + 1))
     page = [entries.entry_of(row) for row in rows]
     for count, entry in enumerate(page, start=1):
         if entry.source != query.region or entry.changed <= sifted:
-            if filters.leave_out(reader, query.bucket, rules, entry):
+            if filters.is_filtered_out(reader, query.bucket, rules, entry):
                 parcels.append(Parcel(entry=entry, left_out=True))
             else:
                 parcels.append(_load_parcel_if_inline(reader, query.bucket, entry))
-            weight += parcels[-1].weight
+            weight += parcels[-1].size_bytes
         if count >= STEP_ROWS or weight > PAGE_BYTES_MAX:
             # Entries of two shards that were merged may share a position. Then the next page begins with both.
             shares_position = count < len(page) and page[count].changed == entry.changed
@@ -210,7 +210,7 @@ def content_of(reader: Reader, row: ObjectRow) -> Content:
 def _list_due_retries(reader: Reader, query: queries.DueDebts) -> queries.DebtsAnswer:
     rows = reader.rows(
         "SELECT key, slot, changed, due, reason, parked, forced FROM debts"
-        f" WHERE bucket = ? AND region = ? AND large = ? AND due <= ? AND {bounds.own_rows(reader)}"
+        f" WHERE bucket = ? AND region = ? AND large = ? AND due <= ? AND {bounds.own_rows_sql(reader)}"
         " ORDER BY due LIMIT ?",
         (query.bucket, query.region, int(query.large), query.now_unix_ms, read_objects.page_limit(query.limit)),
     )
@@ -231,7 +231,7 @@ def _list_due_retries(reader: Reader, query: queries.DueDebts) -> queries.DebtsA
 
 def _sum_backlogs(reader: Reader, bucket: str, *, without_parked: bool) -> queries.BacklogsAnswer:
     feeds = list(reader.rows("SELECT region, cursor, sifted FROM feeds WHERE bucket = ? ORDER BY region", (bucket,)))
-    backlog = _BACKLOG.format(own=bounds.own_rows(reader))
+    backlog = _BACKLOG.format(own=bounds.own_rows_sql(reader))
     return queries.BacklogsAnswer(
         backlogs=tuple(
             Backlog(
@@ -276,9 +276,9 @@ def delivery(reader: Reader, query: GetDelivery) -> DeliveryAnswer:
     debts = {row[0]: row[1] for row in reader.rows(of_slot, (bucket, slot.key.encode(), slot.name))}
     feeds = list(reader.rows("SELECT region, cursor, filters FROM feeds WHERE bucket = ? ORDER BY region", (bucket,)))
     return DeliveryAnswer(
-        dot=entry.register.dated,
+        dot=entry.register.client_dot,
         reached=tuple(region for region, cursor, _ in feeds if cursor >= entry.changed and region not in debts),
-        left_out=tuple(region for region, _, rules in feeds if filters.leave_out(reader, bucket, rules, entry)),
+        left_out=tuple(region for region, _, rules in feeds if filters.is_filtered_out(reader, bucket, rules, entry)),
         filters=tuple(filters.fingerprint(rules) for _, _, rules in feeds),
         refused=tuple(region for region, parked in debts.items() if parked),
     )

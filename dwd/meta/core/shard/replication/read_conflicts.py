@@ -7,9 +7,9 @@ from typing import assert_never
 
 from dwd.base.crdt.clock import dot_at
 from dwd.base.crdt.register import Register
-from dwd.base.crdt.resolutions import is_overtaken, restores
+from dwd.base.crdt.resolutions import holds_restored_version, is_overtaken
 from dwd.base.ids import RegionId
-from dwd.base.versions import LATEST, NULL_VERSION, displaced_name
+from dwd.base.versions import LATEST, NULL_VERSION, conflict_version_id
 from dwd.meta.core.shard import read_objects
 from dwd.meta.core.shard.queries import PAGE_BYTES_MAX, HeadObject
 from dwd.meta.core.shard.ranges import successor
@@ -33,7 +33,7 @@ WHERE bucket = ? AND {own} ORDER BY number
 
 def answer(reader: Reader, query: asked.ConflictQuery) -> object:
     """Lists or counts the open conflicts, or lists past decisions."""
-    own = bounds.own_rows(reader)
+    own = bounds.own_rows_sql(reader)
     match query:
         case asked.ConflictsPage():
             return _read_page(reader, query)
@@ -75,7 +75,7 @@ def find(reader: Reader, bucket: str, slot: Slot) -> asked.ConflictRecord | None
     loser, current = entry.register, unadopted if holding is None else holding.register
     winner = None if contested is None else contested.register
     superseded = partial(conflict_records.is_superseded, reader, bucket, slot.key)
-    is_early = winner is not None and (winner.dated < loser.lost_to or winner.rank <= loser.rank)
+    is_early = winner is not None and (winner.client_dot < loser.lost_to or winner.rank <= loser.rank)
     return asked.ConflictRecord(
         loser=loser,
         loser_row=lost,
@@ -84,7 +84,7 @@ def find(reader: Reader, bucket: str, slot: Slot) -> asked.ConflictRecord | None
         recorded=entry.changed,
         is_early=is_early and not (loser.is_unvoted and has_version(reader, DROP_COPIES_VERSION)),
         is_overtaken=winner is None or is_overtaken(loser, winner) or superseded(loser),
-        is_current_overtaken=current is not None and restores(current) and superseded(current),
+        is_current_overtaken=current is not None and holds_restored_version(current) and superseded(current),
         is_loser_deleted=has_version(reader, asked.LOSER_DELETED_VERSION)
         and conflict_records.is_deleted(reader, bucket, slot.key, loser, winner),
     )
@@ -99,7 +99,7 @@ def _read_page(reader: Reader, query: asked.ConflictsPage) -> asked.ConflictsAns
     prefix, after = query.prefix.encode(), query.after_key.encode()
     limit = max(1, min(query.limit, asked.RECORDS_PAGE_MAX))
     first, end = bounds.keys_of(reader, query.bucket)
-    keys = (max(prefix, after, first), min(successor(prefix), end), after, displaced_name(query.after_dot))
+    keys = (max(prefix, after, first), min(successor(prefix), end), after, conflict_version_id(query.after_dot))
     records: list[asked.ConflictRecord] = []
     weight = 0
     for key, name in list(reader.rows(_PAGE, (query.bucket, *keys, limit + 1))):

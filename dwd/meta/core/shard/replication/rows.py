@@ -75,7 +75,7 @@ class Parcel:
     """None of the region's rules matches it. It is offered without content, in case the region holds the key."""
 
     @property
-    def weight(self) -> int:
+    def size_bytes(self) -> int:
         """The total size of its variable-length fields, in bytes."""
         notes = sum(len(note.name.encode()) + len(note.value.encode()) for note in self.entry.register.notes.kept)
         headers = 0 if self.content is None else len(self.content.headers)

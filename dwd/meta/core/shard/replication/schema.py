@@ -106,6 +106,6 @@ def upgrade(tx: Tx) -> None:
             tx.run(statement)
 
 
-def are_kept(reader: Reader) -> bool:
+def is_supported(reader: Reader) -> bool:
     """Returns whether the shard's active version has the tables."""
     return has_version(reader, VERSION)

@@ -1,6 +1,6 @@
 """Updates the rows of a slot during a merge, which may insert a version anywhere among those of its key.
 
-This module creates no entries. The invariants of `dwd.meta.core.shard.versions` hold again after `show_latest`.
+This module creates no entries. The invariants of `dwd.meta.core.shard.versions` hold again after `sync_current_row`.
 Conflict records are in the table `displaced`. They do not count as bucket usage, and clients cannot address them.
 """
 
@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from dwd.base.notifications import Event
 from dwd.base.sql_text import placeholders
-from dwd.base.versions import CURRENT, NULL_VERSION, Lock, Versioning, is_displaced
+from dwd.base.versions import CURRENT, NULL_VERSION, Lock, Versioning, is_hidden_version
 from dwd.meta.core.shard import objects, versions
-from dwd.meta.core.shard.outbox.rows import ObjectChange, creation
+from dwd.meta.core.shard.outbox.rows import ObjectChange, make_creation_change
 from dwd.meta.core.shard.replication.rows import Content, Slot
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Reader, Value
@@ -26,7 +26,7 @@ def find(reader: Reader, bucket: str, slot: Slot) -> versions.Version | None:
 
 def insert(shard: Shard, bucket: str, slot: Slot, content: Content, new: objects.NewObject, at: At) -> None:
     """Puts a version into an empty slot of a bucket that keeps versions, or a conflict record."""
-    displaced = is_displaced(slot.name)
+    displaced = is_hidden_version(slot.name)
     inline_id, inline_bytes = (None, -1) if new.inline is None else (new.inline_id or at.index, len(new.inline))
     if new.inline is not None:
         shard.tx.run("INSERT INTO inline_data VALUES (?, ?)", (inline_id, new.inline))
@@ -40,10 +40,10 @@ def insert(shard: Shard, bucket: str, slot: Slot, content: Content, new: objects
     shard.tx.run(f"INSERT INTO {versions.table_of(slot.name)} {_ROW} VALUES ({placeholders(len(row))})", row)
     shard.history.touch(bucket, slot.key.encode(), slot.name)
     if not displaced:
-        shard.use(bucket, objects=1, size=new.size)
+        shard.add_usage(bucket, objects=1, size=new.size)
 
 
-def vacate(shard: Shard, bucket: str, slot: Slot, found: versions.Version, at: At, *, keep_as: int = 0) -> None:
+def remove_version(shard: Shard, bucket: str, slot: Slot, found: versions.Version, at: At, *, keep_as: int = 0) -> None:
     """Removes a version. Its data is released, or becomes the conflict record with the ID `keep_as`."""
     key = slot.key.encode()
     table = versions.table_of(slot.name)
@@ -58,17 +58,17 @@ def vacate(shard: Shard, bucket: str, slot: Slot, found: versions.Version, at: A
     else:
         objects.release(shard, bucket, key, found.name, found.content, at)
     shard.tx.run(f"DELETE FROM {source}", (bucket, key, found.stamp))
-    if not is_displaced(slot.name):
-        shard.use(bucket, objects=-1, size=-found.content.size)
+    if not is_hidden_version(slot.name):
+        shard.add_usage(bucket, objects=-1, size=-found.content.size)
 
 
-def describe(
+def set_metadata(
     shard: Shard, bucket: str, slot: Slot, found: versions.Version, headers: bytes, lock: Lock, at: At
 ) -> None:
     """Replaces a version's headers and lock. Conflict records have no lock."""
     key = slot.key.encode()
     shard.trackers.touch(bucket, key, slot.name)
-    if is_displaced(slot.name):
+    if is_hidden_version(slot.name):
         shard.history.touch(bucket, key, slot.name)
         shard.tx.run(f"UPDATE displaced SET headers = ? {_ONE}", (headers, bucket, key, found.stamp))
         return
@@ -77,7 +77,7 @@ def describe(
         versions.set_lock(shard, bucket, key, found, lock, at)
 
 
-def refill(
+def replace_version(
     shard: Shard,
     bucket: str,
     slot: Slot,
@@ -94,13 +94,13 @@ def refill(
     """
     key = slot.key.encode()
     shard.trackers.touch(bucket, key, slot.name, deleted=coming is None)
-    visible = not is_displaced(slot.name)
+    visible = not is_hidden_version(slot.name)
     versioned = visible and versioning is not Versioning.OFF
     if versioned:
-        versions.keep_current(shard, bucket, key)
+        versions.preserve_null_version(shard, bucket, key)
     existing = find(shard.tx, bucket, slot)
     if existing is not None:
-        vacate(shard, bucket, slot, existing, at, keep_as=keep_as)
+        remove_version(shard, bucket, slot, existing, at, keep_as=keep_as)
     if coming is not None:
         content, new = coming
         if versioned or not visible:
@@ -110,7 +110,7 @@ def refill(
     elif existing is not None and not existing.stored:
         objects.remove_row(shard, bucket, key, at)
     if versioned:
-        versions.show_latest(shard, bucket, key, at)
+        versions.sync_current_row(shard, bucket, key, at)
     if notifies and visible and (coming or existing) and shard.outbox.watches(bucket):
         shard.outbox.add(bucket, key, _describe_change(slot.name if versioned else CURRENT, coming))
 
@@ -120,5 +120,7 @@ def _describe_change(version: int, coming: tuple[Content, objects.NewObject] | N
         return ObjectChange(Event.DELETED, version)
     content, new = coming
     return (
-        ObjectChange(Event.MARKED, version) if content.marker else creation(version, new.size, new.etag, new.part_count)
+        ObjectChange(Event.MARKED, version)
+        if content.marker
+        else make_creation_change(version, new.size, new.etag, new.part_count)
     )

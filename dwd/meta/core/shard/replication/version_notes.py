@@ -57,7 +57,7 @@ def compliance_until(notes: Notes) -> int:
     return max((until for until, mode in _retentions(notes) if mode is LockMode.COMPLIANCE), default=0)
 
 
-def compliance_left(notes: Notes, now_unix_ms: int) -> str | None:
+def make_compliance_note(notes: Notes, now_unix_ms: int) -> str | None:
     """Returns the note that preserves an unexpired compliance retention when the retention is edited, or None."""
     until_unix_ms = compliance_until(notes)
     return f"{LockMode.COMPLIANCE.value} {until_unix_ms}" if until_unix_ms > now_unix_ms else None

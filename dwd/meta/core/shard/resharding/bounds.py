@@ -1,7 +1,7 @@
 """Tracks which keys a shard owns, and whether it still serves them.
 
 A child of a split begins as a copy of its parent, and *trims* the rows of its sibling afterwards. Until then every
-statement that goes over many keys has to leave those out: by `keys_of` where it goes by key, else by `own_rows`.
+statement that goes over many keys has to leave those out: by `keys_of` where it goes by key, else by `own_rows_sql`.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class Bounds(NamedTuple):
     start: bytes = b""
     end: bytes = LAST
 
-    def holds(self, bucket: str, key: bytes) -> bool:
+    def contains(self, bucket: str, key: bytes) -> bool:
         return self.start <= bucket.encode() + b"\0" + key < self.end
 
     def keys_of(self, bucket: str) -> tuple[bytes, bytes]:
@@ -46,7 +46,7 @@ class Bounds(NamedTuple):
         ends = [(bound, *bound.partition(b"\0")[::2]) for bound in (self.start, self.end)]
         return tuple(part for bound, bucket, key in ends for part in (LAST if bound == LAST else bucket.decode(), key))
 
-    def meets(self, bucket: str) -> bool:
+    def overlaps_bucket(self, bucket: str) -> bool:
         """Returns whether any key of the bucket lies inside."""
         first, end = self.keys_of(bucket)
         return first < end
@@ -56,27 +56,27 @@ EVERYTHING = Bounds()
 
 
 def bounds_of(reader: Reader) -> Bounds:
-    row = reader.row("SELECT start, end FROM bounds") if schema.are_kept(reader) else None
+    row = reader.row("SELECT start, end FROM bounds") if schema.is_supported(reader) else None
     return EVERYTHING if row is None else Bounds(*row)
 
 
-def trimming_to(reader: Reader) -> Bounds | None:
+def read_trim_bounds(reader: Reader) -> Bounds | None:
     """Returns the shard's bounds if it still has rows outside them after a split, or else None."""
-    row = reader.row("SELECT start, end FROM trimming, bounds") if schema.are_kept(reader) else None
+    row = reader.row("SELECT start, end FROM trimming, bounds") if schema.is_supported(reader) else None
     return None if row is None else Bounds(*row)
 
 
-def own_rows(reader: Reader) -> LiteralString:
+def own_rows_sql(reader: Reader) -> LiteralString:
     """Returns the condition that a row with the columns `bucket` and `key` is the shard's own."""
-    return "TRUE" if trimming_to(reader) is None else OWN.format(bucket="bucket", key="key")
+    return "TRUE" if read_trim_bounds(reader) is None else OWN.format(bucket="bucket", key="key")
 
 
 def keys_of(reader: Reader, bucket: str) -> tuple[bytes, bytes]:
     """Returns [first, end) such that the rows of the bucket with these keys are exactly the shard's own."""
-    return (trimming_to(reader) or EVERYTHING).keys_of(bucket)
+    return (read_trim_bounds(reader) or EVERYTHING).keys_of(bucket)
 
 
-def stretch(reader: Reader, bucket: str, prefix: bytes, after: bytes, delimiter: bytes = b"") -> tuple[bytes, bytes]:
+def scan_range(reader: Reader, bucket: str, prefix: bytes, after: bytes, delimiter: bytes = b"") -> tuple[bytes, bytes]:
     """Returns the range [first, end) of this shard's keys that a listing after `after` must scan."""
     first, end = keys_of(reader, bucket)
     return max(first, first_after(after, prefix, delimiter)), min(end, successor(prefix))
@@ -84,16 +84,16 @@ def stretch(reader: Reader, bucket: str, prefix: bytes, after: bytes, delimiter:
 
 def require_trimmed(reader: Reader) -> None:
     """Raises Busy TRIMMING while the shard has rows of its sibling."""
-    if trimming_to(reader) is not None:
+    if read_trim_bounds(reader) is not None:
         raise Busy(TRIMMING, "the shard was split a moment ago, and still trims", hint="see `dwctl job list`")
 
 
 def is_closed(reader: Reader) -> bool:
     """Returns whether children have taken over, or are about to."""
-    return schema.are_kept(reader) and reader.row("SELECT 1 FROM closing") is not None
+    return schema.is_supported(reader) and reader.row("SELECT 1 FROM closing") is not None
 
 
-def closed(group: int = 0) -> WrongShard:
+def make_closed_error(group: int = 0) -> WrongShard:
     """Returns the error for any command or query to a closed shard. The shard itself leaves `group` at 0."""
     message = "the shard was split or merged, and its keys moved to other shards"
     return WrongShard("meta.wrong_shard", message, hint="try again", group=group)

@@ -29,11 +29,11 @@ class ForeignRow(NamedTuple):
 def find(reader: Reader, name: BlockId) -> ForeignRow | None:
     """Returns this shard's reference to another shard's block, or None unless it is in use."""
     statement = "SELECT * FROM foreign_names WHERE name = ? AND refs > 0"
-    row = reader.row(statement, (name,)) if schema.are_kept(reader) else None
+    row = reader.row(statement, (name,)) if schema.is_supported(reader) else None
     return None if row is None else ForeignRow(*row)
 
 
-def keep(tx: Tx, row: ForeignRow) -> None:
+def store_reference(tx: Tx, row: ForeignRow) -> None:
     tx.run("INSERT OR REPLACE INTO foreign_names VALUES (?, ?, ?, ?, ?)", row)
 
 
@@ -42,8 +42,8 @@ def change_refs(tx: Tx, name: BlockId, change: int) -> None:
     row = find(tx, name)
     if row is None:
         raise InvariantViolation("an object references a missing block", block=name.hex())
-    keep(tx, row._replace(refs=row.refs + change))
+    store_reference(tx, row._replace(refs=row.refs + change))
 
 
 def is_claimed(reader: Reader, name: BlockId) -> bool:
-    return schema.are_kept(reader) and reader.row("SELECT 1 FROM claims WHERE name = ?", (name,)) is not None
+    return schema.is_supported(reader) and reader.row("SELECT 1 FROM claims WHERE name = ?", (name,)) is not None

@@ -1,4 +1,4 @@
-"""Merges the copies of two closed shards: `prepare` runs on both, then `absorb` on the left one.
+"""Merges the copies of two closed shards: `prepare` runs on both, then `merge_tables` on the left one.
 
 Invariant: every replica must get the same result, so new numbers are always assigned in primary key order.
 """
@@ -64,7 +64,7 @@ def prepare(left: Tx, right: Tx, at: At) -> None:
     """Finishes both parents' pending deletions, and leaves rows from a common ancestor only in the left one."""
     left_shard, right_shard = Shard(left), Shard(right)
     for shard in (left_shard, right_shard):
-        if shard.trims():
+        if shard.is_trimming():
             raise InvariantViolation("a shard was closed while it was being trimmed")
         for (hold,) in list(shard.tx.rows("SELECT hold FROM holds ORDER BY hold")):
             while not has_version(left, INHERITED_VERSION) and holds.apply(shard, ReleaseHold(hold=hold), at).more:
@@ -87,24 +87,26 @@ def prepare(left: Tx, right: Tx, at: At) -> None:
     right_shard.flush()
 
 
-def absorb(tx: Tx, bounds: Bounds, cut: bytes, at: At) -> LogIndex:
+def merge_right_parent(tx: Tx, bounds: Bounds, cut: bytes, at: At) -> LogIndex:
     """Merges in the right parent, which is attached as `other`. `at` follows the last entry of both.
 
     Returns the child's first log index. Inline data uses log indexes as IDs, so renumbering it consumes some.
     """
     index = _renumber_inline(tx, at.index)
-    merge_followers.absorb(tx, Bounds(bounds.start, cut), Bounds(cut, bounds.end), At(index=index, stamp=at.stamp))
-    merge_changelog.absorb(tx, Bounds(bounds.start, cut), Bounds(cut, bounds.end))
-    merge_outbox.absorb(tx, cut, At(index=index, stamp=at.stamp))
+    merge_followers.merge_tables(
+        tx, Bounds(bounds.start, cut), Bounds(cut, bounds.end), At(index=index, stamp=at.stamp)
+    )
+    merge_changelog.merge_tables(tx, Bounds(bounds.start, cut), Bounds(cut, bounds.end))
+    merge_outbox.merge_tables(tx, cut, At(index=index, stamp=at.stamp))
     for table in DISJOINT:
         tx.run(f"INSERT INTO main.{table} SELECT * FROM other.{table}")
     for table, action in COMBINED.items():
         tx.run(f"INSERT INTO main.{table} SELECT * FROM other.{table} WHERE TRUE ON CONFLICT DO {action}")
     for table in EMPTIED:
         tx.run(f"DELETE FROM main.{table}")
-    applied_table.absorb(tx)
+    applied_table.merge_attached_rows(tx)
     tx.run("UPDATE main.bounds SET start = ?, end = ?", bounds)
-    sessions.absorb(tx, list(tx.rows("SELECT session, used, lowest, results FROM other.sessions")))
+    sessions.merge_sessions(tx, list(tx.rows("SELECT session, used, lowest, results FROM other.sessions")))
     tx.run(_ANSWERS, tx.row("SELECT coalesce(max(number), 0) FROM main.answered") or ())
     _take_back(Shard(tx), bounds)
     return index
@@ -138,7 +140,7 @@ def _take_back(shard: Shard, bounds: Bounds) -> None:
     tx = shard.tx
     has_history = tx.row("SELECT 1 FROM history WHERE bucket IS NULL") is not None
     for name, bucket, key, refs in list(tx.rows("SELECT name, bucket, key, refs FROM foreign_names WHERE refs > 0")):
-        if not bounds.holds(bucket, key):
+        if not bounds.contains(bucket, key):
             continue
         if members.find(tx, name):
             members.change_refs(shard, name, refs)

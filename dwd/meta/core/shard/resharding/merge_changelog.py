@@ -26,7 +26,7 @@ VALUES (?1, ?2, ?3, ?4, (SELECT coalesce(sum(weight), 0) FROM main.history WHERE
 """
 
 
-def absorb(tx: Tx, left: Bounds, right: Bounds) -> None:
+def merge_tables(tx: Tx, left: Bounds, right: Bounds) -> None:
     """Writes the child's rows of TABLES into `main`.
 
     A backup hold is marked broken if a parent that has keys in its scope lacks some of its changes.
@@ -46,7 +46,7 @@ def absorb(tx: Tx, left: Bounds, right: Bounds) -> None:
             )
         }
         buckets, prefixes, limits, since, _ = zip(*rows.values(), strict=True)
-        needed = [side for side in _SIDES if not buckets[0] or parents[side].meets(buckets[0])] or list(rows)
+        needed = [side for side in _SIDES if not buckets[0] or parents[side].overlaps_bucket(buckets[0])] or list(rows)
         broken = len(set(zip(buckets, prefixes, strict=True))) > 1 or any(
             side not in rows or rows[side][-1] for side in needed
         )

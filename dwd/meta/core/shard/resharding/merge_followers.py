@@ -28,10 +28,12 @@ FROM other.decisions WHERE bucket = ?1
 """
 
 
-def absorb(tx: Tx, left: Bounds, right: Bounds, at: At) -> None:
+def merge_tables(tx: Tx, left: Bounds, right: Bounds, at: At) -> None:
     """Writes the child's rows of TABLES into `main`. `at` is where the child begins."""
     for (bucket,) in list(tx.rows("SELECT bucket FROM main.shares UNION SELECT bucket FROM other.shares")):
-        _merge_share(tx, bucket, [side for side, span in zip(_SIDES, (left, right), strict=True) if span.meets(bucket)])
+        _merge_share(
+            tx, bucket, [side for side, span in zip(_SIDES, (left, right), strict=True) if span.overlaps_bucket(bucket)]
+        )
     for bucket, leaf, digest, versions in list(tx.rows("SELECT * FROM other.leaves")):
         entries.add_to_leaf(tx, bucket, leaf, int.from_bytes(digest), versions)
     _merge_bucket_configs(tx, right)
@@ -81,7 +83,7 @@ def _merge_bucket_configs(tx: Tx, right: Bounds) -> None:
     for (era,) in list(tx.rows("SELECT era FROM main.pacts UNION SELECT era FROM other.pacts")):
         pacts = _read_rows_by_side(tx, "* FROM {}.pacts WHERE era = ?", era)
         pact = pacts[later][:5] if later in pacts else (*pacts[earlier][:4], None)
-        marked = pacts.get("other" if right.holds(pact[1], b"") else "main")
+        marked = pacts.get("other" if right.contains(pact[1], b"") else "main")
         marks = (0, 0, 0, 0) if marked is None else marked[5:]
         tx.run("INSERT OR REPLACE INTO main.pacts VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)", (*pact, *marks))
     if later == "other":
@@ -95,9 +97,9 @@ def _merge_cursors(tx: Tx, at: At) -> None:
     names = "SELECT name FROM main.cursors UNION SELECT name FROM other.cursors WHERE bucket = ?"
     for (name,) in list(tx.rows(names, (cursors.NO_BUCKET,))):
         values = _read_rows_by_side(tx, "value FROM {}.cursors WHERE bucket = ? AND name = ?", cursors.NO_BUCKET, name)
-        places = {side: place for side, (value,) in values.items() if (place := cursors.decode_place(value))}
+        places = {side: place for side, (value,) in values.items() if (place := cursors.decode_feed_position(value))}
         behind = [place for side, place in places.items() if place[0] < last[side]] or [(at.index, at.stamp)]
-        value = cursors.encode_place(min(index for index, _ in behind), min(stamp for _, stamp in behind))
+        value = cursors.encode_feed_position(min(index for index, _ in behind), min(stamp for _, stamp in behind))
         tx.run("INSERT OR REPLACE INTO main.cursors VALUES (?, ?, ?)", (cursors.NO_BUCKET, name, value))
 
 

@@ -22,7 +22,7 @@ ON CONFLICT DO UPDATE SET events = events + excluded.events, bytes = bytes + exc
 """
 
 
-def absorb(tx: Tx, cut: bytes, at: At) -> None:
+def merge_tables(tx: Tx, cut: bytes, at: At) -> None:
     """Writes the child's rows of TABLES into `main`. `at` is where the child begins."""
     if not schema.exists(tx):
         return

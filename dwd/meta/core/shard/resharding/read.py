@@ -24,9 +24,11 @@ def answer(reader: Reader, query: commands.ReshardingQuery) -> object:
         case commands.FindMedian():
             return _find_median(reader)
         case commands.FindClaimed():
-            return commands.ClaimedAnswer(blocks=tuple(read_objects.place(reader, b"".join(query.names), 0, 0, b"")))
+            return commands.ClaimedAnswer(
+                blocks=tuple(read_objects.locate_extents(reader, b"".join(query.names), 0, 0, b""))
+            )
         case commands.ListUnusedNames():
-            can_list = schema.are_kept(reader) and bounds.trimming_to(reader) is None
+            can_list = schema.is_supported(reader) and bounds.read_trim_bounds(reader) is None
             rows = reader.rows(_UNUSED, (query.after, commands.NAMES_MAX)) if can_list else ()
             return ForeignNames(names=tuple(ForeignName(name=n, bucket=b, key=k.decode()) for n, b, k in rows))
         case commands.FindUsedNames():

@@ -66,6 +66,6 @@ def upgrade(tx: Tx) -> None:
         tx.run("INSERT INTO bounds VALUES (1, x'', ?, 0)", (LAST,))
 
 
-def are_kept(reader: Reader) -> bool:
+def is_supported(reader: Reader) -> bool:
     """Returns whether the shard's active version has the tables."""
     return has_version(reader, VERSION)

@@ -119,7 +119,7 @@ def trim(shard: Shard, command: TrimShard, at: At) -> Receipt:
     """Carries out TrimShard. Raises InvalidArgument."""
     if not 0 < command.limit <= drain.DRAIN_LIMIT_MAX:
         raise InvalidArgument("meta.limit", f"a limit of 1 to {drain.DRAIN_LIMIT_MAX} rows")
-    if not shard.trims():
+    if not shard.is_trimming():
         return Receipt(index=at.index, stamp=at.stamp)
     ((stage,),) = shard.tx.rows("SELECT stage FROM trimming")
     done, more = 0, False
@@ -161,12 +161,12 @@ def _drop_reference(shard: Shard, name: BlockId, at: At) -> None:
 
     Most blocks belong to the sibling and have no other reference here, so they leave no foreign name.
     """
-    foreign_row = references.take_out(shard, name)
+    foreign_row = references.remove_sibling_row(shard, name)
     if foreign_row is None:
         references.claim(shard, name)
         references.release(shard, name, at)
     elif foreign_row.refs > 1:
-        foreign.keep(shard.tx, foreign_row._replace(refs=foreign_row.refs - 1))
+        foreign.store_reference(shard.tx, foreign_row._replace(refs=foreign_row.refs - 1))
 
 
 def _trim_upload(shard: Shard, row: Row, _at: At) -> int:
@@ -176,13 +176,13 @@ def _trim_upload(shard: Shard, row: Row, _at: At) -> int:
 
 def _trim_leased_list(shard: Shard, row: Row, _at: At) -> int:
     """Discards a staged list. It needs no claims, because all its blocks were written for its own key."""
-    drain.give_up_list(shard, row[0])
+    drain.discard_list(shard, row[0])
     return 0
 
 
 def _trim_claim(shard: Shard, row: Row, at: At) -> int:
     """Ends a claim from an earlier split if its block now belongs to the sibling."""
-    references.disown(shard, row[0])
+    references.convert_to_foreign(shard, row[0])
     return 0 if references.is_own(shard, row[0]) else references.end_claim(shard, row[0], at)
 
 
@@ -191,17 +191,17 @@ def _trim_block(shard: Shard, row: Row, _at: At) -> int:
     name = row[2]
     inside = [member for (member,) in shard.tx.rows("SELECT name FROM members WHERE bundle = ?", (name,))]
     for used_name in inside or [name]:
-        references.disown(shard, used_name)
+        references.convert_to_foreign(shard, used_name)
     return len(inside)
 
 
 def _trim_entry(shard: Shard, row: Row, _at: At) -> int:
-    entries.uncount(shard.tx, row[0], entries.entry_of(row[4:]))
+    entries.subtract_from_leaf(shard.tx, row[0], entries.entry_of(row[4:]))
     return 1
 
 
 def _trim_event(shard: Shard, row: Row, _at: At) -> int:
-    shard.outbox.count(row[0], row[1], -1, -row[4])
+    shard.outbox.adjust_totals(row[0], row[1], -1, -row[4])
     return 0
 
 

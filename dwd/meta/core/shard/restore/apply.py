@@ -17,7 +17,7 @@ from dwd.base.crdt.notes import UNEDITED
 from dwd.base.crdt.register import Register
 from dwd.base.errors import Conflict, InvalidArgument, Unavailable
 from dwd.base.ids import Stamp
-from dwd.base.strong_buckets import not_offered
+from dwd.base.strong_buckets import strong_unsupported_error
 from dwd.base.versions import LATEST, NULL_VERSION, UNLOCKED, Versioning
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import blocks, objects, read_objects, references, versions
@@ -38,7 +38,7 @@ from dwd.meta.core.shard.restore.commands import (
     VersionPlacement,
     staging_dot,
 )
-from dwd.meta.core.shard.restore.read import occupant
+from dwd.meta.core.shard.restore.read import find_existing_version
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At
 
@@ -51,7 +51,7 @@ def apply(shard: Shard, command: PlacingCommand, at: At) -> Receipt:
             return Receipt(index=at.index, stamp=at.stamp)
         case CloseVigil():
             shard.trackers.close((command.job,))
-            return Receipt(index=at.index, stamp=at.stamp, more=shard.trackers.forget())
+            return Receipt(index=at.index, stamp=at.stamp, more=shard.trackers.delete_closed_rows())
         case StageSaved():
             _admit(shard, command.job, command.piece.bucket)
             return inbound.stage(shard, command.piece, at)
@@ -63,10 +63,10 @@ def apply(shard: Shard, command: PlacingCommand, at: At) -> Receipt:
 
 
 def _admit(shard: Shard, job: int, bucket: str) -> None:
-    if not trackers.since(shard.tx, job):
+    if not trackers.read_start_index(shard.tx, job):
         raise Conflict(NO_TRACKER, "the restore has ended in this shard", hint="start it again")
-    if bucket in shard.named_by_pacts():
-        raise not_offered(bucket, "restoring into it")
+    if bucket in shard.strong_buckets():
+        raise strong_unsupported_error(bucket, "restoring into it")
 
 
 def _place_all(shard: Shard, command: PlaceVersions, at: At) -> Receipt:
@@ -110,7 +110,7 @@ def _check(shard: Shard, command: PlaceVersions, placement: VersionPlacement, at
     plain = placement.slot.name == NULL_VERSION and not content.marker and content.lock == UNLOCKED
     if command.versioning is Versioning.OFF and not plain:
         raise InvalidArgument("restore.needs_versioning", f"bucket {command.bucket} keeps no versions")
-    if max(content.modified, placement.over) >= local_writes.dotted(shard, command.bucket, at).stamp:
+    if max(content.modified, placement.over) >= local_writes.make_version_time(shard, command.bucket, at).stamp:
         raise Unavailable(
             "restore.clock_behind",
             "a saved version is younger than this cluster's time, and would hide what clients write",
@@ -131,16 +131,18 @@ def _should_restore(shard: Shard, command: PlaceVersions, placement: VersionPlac
             and replace(content_of(shard.tx, row), sealing=placement.content.sealing) == placement.content
         )
     if not placement.over:
-        return occupant(shard.tx, bucket, placement.slot, placement.content.modified) is None
+        return find_existing_version(shard.tx, bucket, placement.slot, placement.content.modified) is None
     latest = versions.find(shard.tx, bucket, key, LATEST)
     return latest is not None and latest.stamp == placement.over
 
 
 def _place(shard: Shard, command: PlaceVersions, placement: VersionPlacement, inline_id: int, at: At) -> None:
     bucket, key, content = command.bucket, placement.slot.key.encode(), placement.content
-    new = replace(inbound.take(shard, _build_merge_command(command, placement), content, at), inline_id=inline_id)
+    new = replace(
+        inbound.attach_data(shard, _build_merge_command(command, placement), content, at), inline_id=inline_id
+    )
     if not placement.over or command.versioning is Versioning.OFF:
-        slots.refill(
+        slots.replace_version(
             shard,
             bucket,
             placement.slot,
@@ -152,8 +154,8 @@ def _place(shard: Shard, command: PlaceVersions, placement: VersionPlacement, in
         )
         if placement.repairs:  # other regions have this version already
             return
-        dotted = local_writes.dotted(shard, bucket, at)
-        local_writes.written(shard, bucket, key, placement.slot.name, dotted, size=content.size, etag=content.etag)
+        dotted = local_writes.make_version_time(shard, bucket, at)
+        local_writes.record_write(shard, bucket, key, placement.slot.name, dotted, size=content.size, etag=content.etag)
         return
     # Also where versioning is suspended: a write there would take the place of the version called "null".
     old = objects.find(shard.tx, bucket, key)

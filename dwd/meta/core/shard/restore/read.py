@@ -27,7 +27,7 @@ def inspect(reader: Reader, query: InspectVersions) -> InspectionAnswer:
     """Answers InspectVersions. Raises Unavailable if the shard's version has no change trackers yet."""
     if not has_version(reader, trackers.VERSION):
         raise Unavailable("meta.version_needed", f"a restore needs version {trackers.VERSION} of a shard")
-    since = trackers.since(reader, query.job)
+    since = trackers.read_start_index(reader, query.job)
     results: list[InspectedVersion] = []
     weight = 0
     for sought in query.sought[:PLACEMENTS_MAX]:
@@ -42,7 +42,7 @@ def inspect(reader: Reader, query: InspectVersions) -> InspectionAnswer:
     return InspectionAnswer(found=tuple(results), watching=bool(since), noted=noted)
 
 
-def occupant(reader: Reader, bucket: str, slot: Slot, modified: int) -> versions.Version | None:
+def find_existing_version(reader: Reader, bucket: str, slot: Slot, modified: int) -> versions.Version | None:
     """Returns the version in the slot, or else one of the key with that stamp: no two versions may share a stamp."""
     key = slot.key.encode()
     version = versions.find(reader, bucket, key, slot.name)
@@ -55,7 +55,7 @@ def occupant(reader: Reader, bucket: str, slot: Slot, modified: int) -> versions
 def _inspect_version(reader: Reader, query: InspectVersions, sought: SoughtVersion, since: int) -> InspectedVersion:
     bucket, slot = query.bucket, sought.slot
     touched = trackers.is_touched(reader, query.job, bucket, slot.key.encode(), slot.name)
-    version = occupant(reader, bucket, slot, sought.modified)
+    version = find_existing_version(reader, bucket, slot, sought.modified)
     if version is None:
         return InspectedVersion(touched=touched)
     if query.whole:

@@ -53,18 +53,18 @@ class ChangeTrackers:
         self._known = None
 
     def close(self, jobs: Iterable[int], *, below: int = 0) -> None:
-        """Ends the trackers of these jobs, and of all jobs `below`. Their rows stay until `forget`."""
+        """Ends the trackers of these jobs, and of all jobs `below`. Their rows stay until `delete_closed_rows`."""
         if self._load_trackers():
             self._tx.run("DELETE FROM vigils WHERE job < ?", (below,))
             self._tx.run_many("DELETE FROM vigils WHERE job = ?", [(job,) for job in jobs])
             self._known = None
 
-    def forget(self) -> bool:
+    def delete_closed_rows(self) -> bool:
         """Deletes a batch of a closed tracker's rows, and returns whether there were any."""
         job = 0
         while row := self._tx.row("SELECT job FROM touches WHERE job > ? ORDER BY job LIMIT 1", (job,)):
             job = row[0]
-            if not since(self._tx, job):
+            if not read_start_index(self._tx, job):
                 first = f"SELECT {_KEY} FROM touches WHERE job = ? ORDER BY {_KEY} LIMIT ?"
                 self._tx.run(f"DELETE FROM touches WHERE ({_KEY}) IN ({first})", (job, FORGOTTEN_AT_ONCE))
                 return True
@@ -77,7 +77,7 @@ class ChangeTrackers:
         return self._known
 
 
-def since(reader: Reader, job: int) -> int:
+def read_start_index(reader: Reader, job: int) -> int:
     """Returns the log index at which a job's tracker began, or 0 where it has none."""
     return int((reader.row("SELECT since FROM vigils WHERE job = ?", (job,)) or (0,))[0])
 

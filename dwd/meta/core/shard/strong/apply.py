@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import assert_never
 
-from dwd.base.strong_buckets import changing, not_offered
-from dwd.base.versions import draft_dot
+from dwd.base.strong_buckets import strong_changing_error, strong_unsupported_error
+from dwd.base.versions import draft_stamp
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import (
     DeleteObject,
@@ -35,11 +35,11 @@ def apply(shard: Shard, command: commands.StrongCommand, at: At) -> Receipt:
         case commands.CastVote():
             return votes.cast(shard.tx, command, at)
         case commands.EnactDecree():
-            return votes.enact(shard, command, at)
+            return votes.apply_chosen_value(shard, command, at)
         case commands.DropDraft():
             drafts.drop(shard, command.bucket, command.key, command.draft, at)
         case commands.ClearNews():
-            votes.clear_news(shard.tx, command)
+            votes.delete_ballot_notices(shard.tx, command)
         case commands.AdoptVotes():
             votes.adopt(shard.tx, command, at)
         case commands.MarkPact():
@@ -57,15 +57,17 @@ def admit(shard: Shard, command: ShardCommand) -> ShardCommand:
     Raises for what would change an object of a strong bucket without a vote, and for a draft without its strong config.
     """
     if isinstance(command, Draftable):
-        if command.era != bucket_configs.era_of(shard, command.bucket):
-            raise changing(command.bucket)
+        if command.era != bucket_configs.config_epoch_of(shard, command.bucket):
+            raise strong_changing_error(command.bucket)
         if command.era and not isinstance(command, DeleteObject) and command.room is not None:
-            return replace(command, room=drafts.room_left(shard.tx, command.bucket, command.key, command.room))
-    elif isinstance(command, _Unvoted) and bucket_configs.era_of(shard, command.bucket):
+            return replace(command, room=drafts.remaining_quota(shard.tx, command.bucket, command.key, command.room))
+    elif isinstance(command, _Unvoted) and bucket_configs.config_epoch_of(shard, command.bucket):
         if not isinstance(command, CloseConflict):
-            raise changing(command.bucket)
+            raise strong_changing_error(command.bucket)
         if command.keep is not Keep.CURRENT:
-            raise not_offered(command.bucket, "bringing back the loser of an earlier conflict")  # stored text
+            raise strong_unsupported_error(
+                command.bucket, "bringing back the loser of an earlier conflict"
+            )  # stored text
     return command
 
 
@@ -81,11 +83,11 @@ def _sweep(shard: Shard, at: At) -> None:
     # If another strong-bucket config has followed, its votes decide the drafts.
     left = (
         []
-        if bucket_configs.era_of(shard, bucket)
+        if bucket_configs.config_epoch_of(shard, bucket)
         else list(tx.rows(statement, (bucket, *bounds.keys_of(tx, bucket), STEP_ROWS)))
     )
     for key, name in left:
-        drafts.drop(shard, bucket, key.decode(), draft_dot(name), at)
+        drafts.drop(shard, bucket, key.decode(), draft_stamp(name), at)
     more = len(left) == STEP_ROWS
     for table, rest in _KEYS.items():
         first = f"SELECT era, {rest} FROM {table} WHERE era = ? ORDER BY {rest} LIMIT ?"

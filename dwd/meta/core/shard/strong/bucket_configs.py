@@ -5,7 +5,7 @@ from __future__ import annotations
 from dwd.base.crdt.clock import REGION_ID_MAX
 from dwd.base.errors import InvalidArgument
 from dwd.base.sql_text import identifier
-from dwd.base.strong_buckets import Pact, PactState, changing
+from dwd.base.strong_buckets import Pact, PactState, strong_changing_error
 from dwd.meta.core.shard.replication.commands import SetWriteGate
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.shard.strong.commands import MarkPact
@@ -16,7 +16,7 @@ _BINDING = "SELECT era FROM pacts JOIN shares USING (bucket, identity) WHERE buc
 _FOLLOW = "INSERT INTO pacts VALUES (?, ?, ?, ?, ?, 0, 0, 0, 0) ON CONFLICT (era) DO UPDATE SET state = excluded.state"
 
 
-def follow(shard: Shard, command: SetWriteGate) -> None:
+def update_configs(shard: Shard, command: SetWriteGate) -> None:
     """Adopts the bucket configs of a federation config, unless the shard has that revision or a later one."""
     if shard.tx.row("SELECT 1 FROM write_gate WHERE revision >= ?", (command.revision,)):
         return
@@ -32,13 +32,13 @@ def require(reader: Reader, bucket: str, era: int) -> Pact:
     """Returns the bucket's config without its witnesses. Raises Unavailable geo.strong_changing."""
     row = reader.row("SELECT identity, holders, state FROM pacts WHERE era = ? AND bucket = ?", (era, bucket))
     if row is None or row[2] is None:
-        raise changing(bucket)
+        raise strong_changing_error(bucket)
     return Pact(bucket=bucket, identity=row[0], era=era, holders=tuple(row[1]), state=PactState(row[2]))
 
 
-def era_of(shard: Shard, bucket: str) -> int:
+def config_epoch_of(shard: Shard, bucket: str) -> int:
     """Returns the epoch of the config that applies to this region's bucket of that name, or 0 if none does."""
-    row = shard.tx.row(_BINDING, (bucket,)) if bucket in shard.named_by_pacts() else None
+    row = shard.tx.row(_BINDING, (bucket,)) if bucket in shard.strong_buckets() else None
     return 0 if row is None else int(row[0])
 
 

@@ -2,7 +2,7 @@
 
 Invariants:
 * a draft has no replication entry, so no feed carries it, and no client can address it;
-* only `show` turns a draft into an object, and only for a chosen Paxos value;
+* only `publish_value` turns a draft into an object, and only for a chosen Paxos value;
 * a proposed draft is deleted only once a chosen Paxos value has decided it, or its strong config has ended.
 """
 
@@ -12,12 +12,12 @@ from dwd.base.crdt.register import Register
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import Stamp
 from dwd.base.notifications import Event
-from dwd.base.strong_buckets import changing
-from dwd.base.versions import CURRENT, NULL_VERSION, Versioning, draft_dot, draft_name
+from dwd.base.strong_buckets import strong_changing_error
+from dwd.base.versions import CURRENT, NULL_VERSION, Versioning, draft_name, draft_stamp
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import objects
 from dwd.meta.core.shard.outbox import pending_events
-from dwd.meta.core.shard.outbox.rows import ObjectChange, creation
+from dwd.meta.core.shard.outbox.rows import ObjectChange, make_creation_change
 from dwd.meta.core.shard.replication import entries, inbound, slots, version_notes
 from dwd.meta.core.shard.replication.commands import STEP_ROWS, MergeRemote
 from dwd.meta.core.shard.replication.rows import HERE, Content, SharedEntry, Slot
@@ -40,12 +40,16 @@ def write(shard: Shard, bucket: str, key: str, new: objects.NewObject | None, at
     content = Content(size=draft.size, etag=draft.etag, modified=dot, marker=new is None)
     slots.insert(shard, bucket, slot, content, draft, at)
     if shard.outbox.watches(bucket):
-        change = creation(CURRENT, new.size, new.etag, new.part_count) if new else ObjectChange(Event.DELETED, CURRENT)
+        change = (
+            make_creation_change(CURRENT, new.size, new.etag, new.part_count)
+            if new
+            else ObjectChange(Event.DELETED, CURRENT)
+        )
         pending_events.hold_draft(shard, bucket, key.encode(), dot, change._replace(origin=at.origin))
     return slot.name
 
 
-def room_left(reader: Reader, bucket: str, key: str, room: Room) -> Room:
+def remaining_quota(reader: Reader, bucket: str, key: str, room: Room) -> Room:
     """Returns the quota left after reserving space for other keys' drafts, which cannot be refused once chosen."""
     largest: dict[bytes, int] = {}
     statement = "SELECT key, size, marker FROM drafts WHERE bucket = ? ORDER BY key, stamp DESC LIMIT ?"
@@ -64,29 +68,29 @@ def room_left(reader: Reader, bucket: str, key: str, room: Room) -> Room:
 def receive(shard: Shard, command: MergeRemote, at: At) -> Receipt:
     """Carries out MergeRemote for the draft of another region."""
     bucket, slot, content = command.bucket, Slot(key=command.key, name=command.slot), command.content
-    shard.admit_copy(bucket, slot.key.encode(), command.bucket_epoch)
-    if not bucket_configs.era_of(shard, bucket):
-        raise changing(bucket)
+    shard.check_key_writable(bucket, slot.key.encode(), command.bucket_epoch)
+    if not bucket_configs.config_epoch_of(shard, bucket):
+        raise strong_changing_error(bucket)
     if slots.find(shard.tx, bucket, slot) is not None:
         return Receipt(index=at.index, stamp=at.stamp, existed=True)
     if content is None or content.marker:
         raise InvalidArgument("geo.malformed", "a draft travels with its object")
     version_notes.check(content.headers, command.register.notes)
     inbound.check(shard, command, content, at)
-    slots.insert(shard, bucket, slot, content, inbound.take(shard, command, content, at), at)
+    slots.insert(shard, bucket, slot, content, inbound.attach_data(shard, command, content, at), at)
     return Receipt(index=at.index, stamp=at.stamp)
 
 
 def as_entry(reader: Reader, bucket: str, slot: Slot) -> SharedEntry | None:
     """Returns what the replicator needs to send the draft like a version."""
-    draft, dot = slots.find(reader, bucket, slot), draft_dot(slot.name)
+    draft, dot = slots.find(reader, bucket, slot), draft_stamp(slot.name)
     if draft is None:
         return None
     size, etag = draft.content.size, draft.content.etag
     return SharedEntry(slot=slot, register=Register(dot=dot), size=size, etag=etag, changed=dot, since=dot, source=HERE)
 
 
-def show(shard: Shard, bucket: str, key: str, decree: Decree, at: At, *, notifies: bool) -> bool:
+def publish_value(shard: Shard, bucket: str, key: str, decree: Decree, at: At, *, notifies: bool) -> bool:
     """Makes a chosen Paxos value visible, unless replication already delivered it or a later one.
 
     Returns False if its data is not in this region.
@@ -105,26 +109,26 @@ def show(shard: Shard, bucket: str, key: str, decree: Decree, at: At, *, notifie
     # If versioning was enabled while the bucket became strong, the feed keeps the null version among the others.
     versioned = shard.tx.row("SELECT 1 FROM versions WHERE bucket = ? AND key = ?", (bucket, key.encode()))
     versioning = Versioning.SUSPENDED if versioned else Versioning.OFF
-    slots.refill(shard, bucket, slot, coming, at, versioning=versioning, keep_as=0, notifies=notifies)
+    slots.replace_version(shard, bucket, slot, coming, at, versioning=versioning, keep_as=0, notifies=notifies)
     register = Register(dot=decree.dot, vector=decree.vector, deleted=coming is None)
     entries.put(shard, bucket, slot, register, at, old=old, size=new.size, etag=new.etag)
     return True
 
 
-def drop_judged(shard: Shard, bucket: str, key: str, decree: Decree, at: At) -> None:
-    """Discards the drafts that a chosen Paxos value has decided. Call `show` first."""
+def drop_decided(shard: Shard, bucket: str, key: str, decree: Decree, at: At) -> None:
+    """Discards the drafts that a chosen Paxos value has decided. Call `publish_value` first."""
     statement = "SELECT stamp FROM drafts WHERE bucket = ? AND key = ? ORDER BY stamp LIMIT ?"
     for (name,) in list(shard.tx.rows(statement, (bucket, key.encode(), STEP_ROWS))):
-        if decree.is_done_with(draft_dot(name)):
-            drop(shard, bucket, key, draft_dot(name), at)
+        if decree.is_done_with(draft_stamp(name)):
+            drop(shard, bucket, key, draft_stamp(name), at)
 
 
 def drop(shard: Shard, bucket: str, key: str, draft: Stamp, at: At) -> None:
     """Discards a draft, if it exists here."""
     slot = Slot(key=key, name=draft_name(draft))
     if draft > 0 and (version := slots.find(shard.tx, bucket, slot)):
-        slots.vacate(shard, bucket, slot, version, at)
-        pending_events.forget_draft(shard, bucket, key.encode(), draft)
+        slots.remove_version(shard, bucket, slot, version, at)
+        pending_events.discard_draft_event(shard, bucket, key.encode(), draft)
 
 
 def _copy_object(shard: Shard, source: objects.Present) -> objects.NewObject:

@@ -6,7 +6,7 @@ from typing import assert_never
 
 from dwd.base.crdt.clock import vector_of
 from dwd.base.errors import Unavailable
-from dwd.base.versions import NULL_VERSION, draft_dot, draft_name
+from dwd.base.versions import NULL_VERSION, draft_name, draft_stamp
 from dwd.meta.core.shard import objects
 from dwd.meta.core.shard.replication import entries, schema, slots
 from dwd.meta.core.shard.replication.rows import Slot
@@ -29,7 +29,7 @@ _OLD = "SELECT key, stamp FROM drafts WHERE bucket = ? AND key >= ? AND key < ? 
 
 def answer(reader: Reader, query: commands.StrongQuery) -> object:
     """Runs a query. Raises Unavailable if the shard has no strong-bucket tables, or lacks the named config."""
-    if not schema.are_kept(reader):
+    if not schema.is_supported(reader):
         raise Unavailable("meta.version_needed", f"regions need version {schema.VERSION} of a shard")
     if isinstance(query, commands.GetPactChores):
         return _find_cleanup_work(reader, query)
@@ -44,7 +44,7 @@ def _answer_for_bucket(reader: Reader, query: commands.PactQuery) -> object:  # 
         case commands.GetFooting():
             return _read_proposer_state(reader, query)
         case commands.ListNews():
-            keys = bounds.stretch(reader, query.bucket, query.prefix.encode(), query.after.encode())
+            keys = bounds.scan_range(reader, query.bucket, query.prefix.encode(), query.after.encode())
             rows = reader.rows(_NEWS, (query.era, query.region, *keys, commands.NEWS_MAX))
             return commands.NewsPage(news=tuple(KeyNews(key=key.decode(), ballot=ballot) for key, ballot in rows))
         case commands.SiftNews():
@@ -63,13 +63,13 @@ def _answer_for_bucket(reader: Reader, query: commands.PactQuery) -> object:  # 
 
 
 def _list_votes(reader: Reader, query: commands.ListVotes) -> commands.VotesPage:
-    own = bounds.stretch(reader, query.bucket, b"", query.after.encode())
+    own = bounds.scan_range(reader, query.bucket, b"", query.after.encode())
     keys = [key.decode() for (key,) in reader.rows(_VOTED, (query.era, *own, commands.VOTES_MAX))]
     return commands.VotesPage(votes=tuple(NamedVote(key=key, vote=votes.find(reader, query.era, key)) for key in keys))
 
 
 def _count_unused_votes(reader: Reader, query: commands.CountUnusedVotes) -> commands.UnusedVotesPage:
-    own = bounds.stretch(reader, query.bucket, b"", query.after.encode())
+    own = bounds.scan_range(reader, query.bucket, b"", query.after.encode())
     ((rows, used, last),) = reader.rows(_UNUSED, (query.era, *own, commands.COUNTED_VOTES_MAX))
     return commands.UnusedVotesPage(rows=rows - used, last=last.decode() if rows == commands.COUNTED_VOTES_MAX else "")
 
@@ -93,7 +93,7 @@ def _read_proposer_state(reader: Reader, query: commands.GetFooting) -> commands
 def _find_cleanup_work(reader: Reader, query: commands.GetPactChores) -> commands.PactChores:
     known = list(reader.rows("SELECT bucket, state IS NULL FROM pacts WHERE era > 0 ORDER BY era"))
     drafts = tuple(
-        OldDraft(bucket=bucket, key=key.decode(), draft=draft_dot(name))
+        OldDraft(bucket=bucket, key=key.decode(), draft=draft_stamp(name))
         for bucket, ended in known
         if not ended
         for key, name in reader.rows(

@@ -48,13 +48,13 @@ class Decree:
     floor: Stamp = NO_DOT
     """The highest draft whose outcome was dropped from `verdicts`. Drafts up to it can no longer be decided."""
 
-    def fate_of(self, draft: int) -> Fate | None:
+    def outcome_of(self, draft: int) -> Fate | None:
         """Returns the draft's outcome, or None if it is undecided or no longer recorded."""
         return next((verdict.fate for verdict in self.verdicts if verdict.draft == draft), None)
 
     def is_done_with(self, draft: int) -> bool:
         """Returns whether the draft is decided, or too old to be decided."""
-        return draft <= self.floor or self.fate_of(draft) is not None
+        return draft <= self.floor or self.outcome_of(draft) is not None
 
 
 @frozen

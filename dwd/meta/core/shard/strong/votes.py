@@ -10,10 +10,10 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 
-from dwd.base.crdt.clock import require_in_time
+from dwd.base.crdt.clock import check_clock_skew
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import stamp_ms
-from dwd.base.strong_buckets import PactState, changing
+from dwd.base.strong_buckets import PactState, strong_changing_error
 from dwd.base.versions import DRAFTED
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.outbox import pending_events
@@ -34,7 +34,7 @@ The limit is generous, so that a region with a slow clock can still read.
 """
 
 
-def voted(vote: KeyVote, ballot: int, decree: Decree | None) -> KeyVote | None:
+def compute_next_vote(vote: KeyVote, ballot: int, decree: Decree | None) -> KeyVote | None:
     """Returns the acceptor's state after a promise, or after accepting `decree`. Returns None for a rejection."""
     if decree is None:
         return replace(vote, promised=ballot) if ballot > vote.promised else None
@@ -45,11 +45,11 @@ def cast(tx: Tx, command: CastVote, at: At) -> Receipt:
     """Handles a Paxos prepare or accept for one key."""
     pact = bucket_configs.require(tx, command.bucket, command.era)
     if command.draft and pact.state is PactState.CLOSING:
-        raise changing(command.bucket)
+        raise strong_changing_error(command.bucket)
     _check(command.ballot, command.decree or Decree(), at)
-    require_in_time(command.draft, at.stamp)
+    check_clock_skew(command.draft, at.stamp)
     before = find(tx, pact.era, command.key)
-    after = voted(before, command.ballot, command.decree)
+    after = compute_next_vote(before, command.ballot, command.decree)
     if after is None:
         return Receipt(index=at.index, stamp=at.stamp, count=before.promised)
     _store_vote(tx, pact.era, command.key, after)
@@ -59,18 +59,20 @@ def cast(tx: Tx, command: CastVote, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, existed=True, count=after.promised)
 
 
-def enact(shard: Shard, command: EnactDecree, at: At) -> Receipt:
+def apply_chosen_value(shard: Shard, command: EnactDecree, at: At) -> Receipt:
     """Applies a chosen value. It is safe to treat it as accepted, regardless of any promise."""
     pact, ballot = bucket_configs.require(shard.tx, command.bucket, command.era), command.ballot
     _check(ballot, command.decree, at)
     vote = find(shard.tx, pact.era, command.key)
     if ballot > vote.accepted:
         vote = replace(vote, promised=max(vote.promised, ballot), accepted=ballot, decree=command.decree)
-    if shard.region_for(pact.bucket) in pact.holders and bucket_configs.era_of(shard, pact.bucket) == pact.era:
-        sent = pending_events.release(shard, pact.bucket, command.key.encode(), command.decree)
-        if ballot > vote.shown and drafts.show(shard, pact.bucket, command.key, command.decree, at, notifies=not sent):
+    if shard.region_for(pact.bucket) in pact.holders and bucket_configs.config_epoch_of(shard, pact.bucket) == pact.era:
+        sent = pending_events.emit_decided_events(shard, pact.bucket, command.key.encode(), command.decree)
+        if ballot > vote.shown and drafts.publish_value(
+            shard, pact.bucket, command.key, command.decree, at, notifies=not sent
+        ):
             vote = replace(vote, shown=ballot)
-        drafts.drop_judged(shard, pact.bucket, command.key, command.decree, at)
+        drafts.drop_decided(shard, pact.bucket, command.key, command.decree, at)
     _store_vote(shard.tx, pact.era, command.key, replace(vote, chosen=max(vote.chosen, ballot)))
     return Receipt(index=at.index, stamp=at.stamp, existed=vote.shown >= ballot)
 
@@ -99,7 +101,7 @@ def adopt(tx: Tx, command: AdoptVotes, at: At) -> None:
             tx.run(_ANNOUNCE, (pact.era, region, entry.key.encode(), after.accepted))
 
 
-def clear_news(tx: Tx, command: ClearNews) -> None:
+def delete_ballot_notices(tx: Tx, command: ClearNews) -> None:
     """Deletes the notices of ballots that a region has applied."""
     bucket_configs.require(tx, command.bucket, command.era)
     for notice in command.news:
@@ -133,4 +135,4 @@ def _check(ballot: int, decree: Decree, at: At) -> None:
         raise InvalidArgument("geo.malformed", "a ballot or its decree cannot be read")  # stored text
     newest = max((decree.dot, decree.draft, decree.floor, *decree.vector))
     if stamp_ms(newest) > stamp_ms(at.stamp) + _AHEAD_MS_MAX:
-        require_in_time(newest, at.stamp)
+        check_clock_skew(newest, at.stamp)

@@ -169,7 +169,7 @@ class ClientCore(Generic[Q, T, W]):
     def _fill(self, taken: list[tuple[int, Q]], now: float) -> bool:
         """Takes the sendable requests of one purpose, and returns whether the window is full."""
         outbox, limits, waiting = self._outbox, self._limits, self._waiting
-        queue = outbox.turn()
+        queue = outbox.choose_queue()
         size = 0
         while queue and size < limits.bundle_bytes:
             pending = queue[0][0]
@@ -190,7 +190,7 @@ class ClientCore(Generic[Q, T, W]):
             taken.append((pending.correlation, pending.request))
         return False
 
-    def answered(self, correlation: int, size: int) -> Pending[Q, T, W] | None:
+    def match_response(self, correlation: int, size: int) -> Pending[Q, T, W] | None:
         """Returns the request that a response belongs to, if still pending. Raises Corrupt on a protocol error."""
         pending = self._waiting.get(correlation)
         if pending is None:

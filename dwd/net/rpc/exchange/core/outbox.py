@@ -36,7 +36,7 @@ class Outbox(Generic[E]):
         self.entries += 1
         self.bytes += size
 
-    def turn(self) -> deque[tuple[E, int]]:
+    def choose_queue(self) -> deque[tuple[E, int]]:
         """Returns the queue from which to `pop` the next message's entries. It is empty if nothing is queued.
 
         Call it once per message, because it counts how often each queue is skipped.
@@ -54,7 +54,7 @@ class Outbox(Generic[E]):
         return self._queues[chosen]
 
     def pop(self, queue: deque[tuple[E, int]]) -> E:
-        """Removes and returns the first entry of a queue that `turn` returned."""
+        """Removes and returns the first entry of a queue that `choose_queue` returned."""
         entry, size = queue.popleft()
         self.entries -= 1
         self.bytes -= size

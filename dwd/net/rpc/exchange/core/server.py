@@ -89,7 +89,7 @@ class ServerCore(Generic[R, A]):
         return len(self._open)
 
     @property
-    def listening(self) -> bool:
+    def can_read(self) -> bool:
         """Whether the next message may be read."""
         return self._state is State.OPEN and not self._backlog and self._held < self._limits.window_bytes
 

@@ -17,8 +17,8 @@ from dwd.meta.core.control.commands import AddDevice, CreateBucket
 from dwd.meta.core.control.rows import Role
 from dwd.meta.core.versions import NEWEST
 from dwd.net.pki.peers import Peer, PeerKind
-from dwd.net.rpc.guard import calling
-from dwd.node.blocks.healing import follow_pace
+from dwd.net.rpc.guard import bind_caller
+from dwd.node.blocks.healing import watch_repair_pace
 from dwd.pb.admin.v1 import settings_pb2 as pb
 from tests.support.fakes.memory_blocks import MemoryTopology, NodeTopology
 from tests.support.fakes.meta_nodes import CLOCK, Node, running, soon
@@ -44,7 +44,7 @@ class Desk:
         return ClusterSettingsServicer(self.context)
 
     async def send(self, request: pb.SettingsChangeRequest, by: str = "ann") -> pb.SettingsChange:
-        with calling(operator(by)):
+        with bind_caller(operator(by)):
             done: pb.SettingsChange = await self.service.ChangeSettings(request, None)
         return done
 
@@ -110,7 +110,7 @@ async def opened(root: Path, count: int = 1, *, version: int = NEWEST) -> AsyncI
 
 def _context(desk: Desk, node: Node, layout: MemoryTopology) -> Any:
     healing = SimpleNamespace(pacing=SimpleNamespace(fixed=None))
-    follow_pace(node.client.view, SimpleNamespace(fragments=healing), node.id)  # type: ignore[arg-type]
+    watch_repair_pace(node.client.view, SimpleNamespace(fragments=healing), node.id)  # type: ignore[arg-type]
     return SimpleNamespace(
         node=node.id,
         clock=CLOCK,

@@ -25,7 +25,7 @@ from dwd.base.ids import NodeId
 from dwd.base.settings.declaration import Level, Setting
 from dwd.base.settings.kinds import Whole
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
-from dwd.net.rpc.guard import calling
+from dwd.net.rpc.guard import bind_caller
 from dwd.objects.settings import DEFAULT_ENCRYPTION
 from dwd.pb.admin.v1 import devices_pb2, heal_pb2, layout_pb2, lifecycle_pb2, profiles_pb2
 from dwd.pb.admin.v1 import settings_pb2 as pb
@@ -215,7 +215,7 @@ async def test_change_is_judged_anew_when_another_setting_changed_meanwhile(
 async def test_lagging_node_reports_the_change_instead_of_its_old_value(desk: Desk, monkeypatch) -> None:
     lags_after_the_commit = AsyncMock(side_effect=[None, Unavailable("meta.control_stale", "it lags"), None])
     monkeypatch.setattr(desk.context.meta, "refresh_view", lags_after_the_commit)
-    with calling(operator("ann")), pytest.raises(Unavailable, match="were changed, but it lags"):
+    with bind_caller(operator("ann")), pytest.raises(Unavailable, match="were changed, but it lags"):
         await DevicesServicer(desk.context).SetScrubPeriod(devices_pb2.SetScrubPeriodRequest(days=2), desk.context)
     assert len(await desk.history()) == 1
 
@@ -230,14 +230,14 @@ async def test_older_verbs_keep_their_own_codes_for_a_bad_value(desk: Desk) -> N
         "bucket.compression": lambda: keys.set_defaults(context, compression=99, encryption="", by="ann"),
         "bucket.encryption": lambda: keys.set_defaults(context, compression=None, encryption="maybe", by="ann"),
     }.items():
-        with calling(operator("ann")), pytest.raises(InvalidArgument) as caught:
+        with bind_caller(operator("ann")), pytest.raises(InvalidArgument) as caught:
             await attempt()
         assert caught.value.code == code
 
 
 async def test_older_verbs_are_checked_and_kept_in_the_same_history(desk: Desk) -> None:
     context, call = desk.context, desk.context
-    with calling(operator("ann")):
+    with bind_caller(operator("ann")):
         healing = heal_pb2.SetHealingRequest(pace="1048576", exposure_minutes=0)
         with pytest.raises(InvalidArgument):
             await HealingServicer(context).SetHealing(healing, call)

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from dwd.features.alerting.channels.core.channel import Channel, Kind, Secrets
-from dwd.features.alerting.channels.core.checks import checked
+from dwd.features.alerting.channels.core.checks import validate_channel
 from dwd.features.alerting.channels.core.notification import Action, AlertLine, Attachment, Notification, Outcome
 from dwd.features.alerting.channels.sender import deliver
 from dwd.features.alerting.core.rule import Severity
@@ -56,7 +56,7 @@ def channel_to(vendor: Vendor, **changes: Any) -> tuple[Channel, Secrets]:
     secrets = Secrets(url=vendor.url, key=vendor.key)
     endpoint = "" if vendor.url else vendor.endpoint
     channel = Channel(name=vendor.kind, kind=Kind(vendor.kind), endpoint=endpoint, networks=("127.0.0.1",))
-    return replace(checked(channel, secrets), **changes), secrets
+    return replace(validate_channel(channel, secrets), **changes), secrets
 
 
 async def send(vendor: Vendor, notification: Notification, seconds: float = PATIENT_SECONDS, **changes: Any) -> Outcome:

@@ -11,11 +11,11 @@ import pytest
 
 from dwd.base.errors import InvalidArgument
 from dwd.features.alerting.channels.core.channel import Channel, Kind, Mail, OpsGenieOptions, Secrets
-from dwd.features.alerting.channels.core.checks import checked, parse_severities
+from dwd.features.alerting.channels.core.checks import parse_severities, validate_channel
 from dwd.features.alerting.channels.core.exchange import WAIT_SECONDS_MAX, Answer, Request, outcome_of
-from dwd.features.alerting.channels.core.message_text import fitted
+from dwd.features.alerting.channels.core.message_text import fit_text
 from dwd.features.alerting.channels.core.notification import Refused, Retry
-from dwd.features.alerting.channels.sender import reach_of
+from dwd.features.alerting.channels.sender import egress_policy_of
 from dwd.features.alerting.core.matchers import all_match, parse_matchers
 from dwd.features.alerting.core.rule import Severity
 from tests.support.fakes.manual_clock import EPOCH_MS
@@ -37,11 +37,14 @@ REQUEST = Request(url=URL.url, body=b"", confirms=lambda _: True)
     ],
 )
 def test_endpoint_is_kept_in_one_form(kind: Kind, secrets: Secrets, fields: dict[str, Any], endpoint: str) -> None:
-    assert checked(Channel(name="c", kind=kind, **fields), secrets).endpoint == endpoint
+    assert validate_channel(Channel(name="c", kind=kind, **fields), secrets).endpoint == endpoint
 
 
 def test_eu_chooses_the_european_hosts() -> None:
-    found = [checked(Channel(name="c", kind=kind), KEY, eu=True).endpoint for kind in (Kind.PAGERDUTY, Kind.OPSGENIE)]
+    found = [
+        validate_channel(Channel(name="c", kind=kind), KEY, eu=True).endpoint
+        for kind in (Kind.PAGERDUTY, Kind.OPSGENIE)
+    ]
     assert found == ["https://events.eu.pagerduty.com", "https://api.eu.opsgenie.com"]
 
 
@@ -75,14 +78,16 @@ def test_eu_chooses_the_european_hosts() -> None:
 )
 def test_bad_channel_is_refused_without_its_secret(kind: Kind, secrets: Secrets, fields: dict[str, Any]) -> None:
     with pytest.raises(InvalidArgument) as raised:
-        checked(Channel(**{"name": "c", "kind": kind, **fields}), secrets)
+        validate_channel(Channel(**{"name": "c", "kind": kind, **fields}), secrets)
     assert raised.value.hint
     assert "SECRET" not in f"{raised.value} {raised.value.hint} {raised.value.__cause__} {secrets}"
 
 
 def test_channel_without_tls_does_not_reach_the_internet() -> None:
     channel = Channel(name="c", kind=Kind.WEBHOOK, networks=("10.0.0.0/8",))
-    reaches = [reach_of(replace(channel, endpoint=f"{scheme}://h")) for scheme in ("https", "http", "smtp+plain")]
+    reaches = [
+        egress_policy_of(replace(channel, endpoint=f"{scheme}://h")) for scheme in ("https", "http", "smtp+plain")
+    ]
     assert [reach.permits("8.8.8.8") for reach in reaches] == [True, False, False]
 
 
@@ -91,7 +96,7 @@ def test_channel_takes_its_severities_and_labels() -> None:
         name="c", kind=Kind.SLACK, severities=parse_severities(["Critical"]), matchers=parse_matchers(["node=n1"])
     )
     asked = [(Severity.CRITICAL, "n1"), (Severity.WARNING, "n1"), (Severity.CRITICAL, "n2")]
-    assert [channel.takes(severity, {"node": node}) for severity, node in asked] == [True, False, False]
+    assert [channel.accepts_alert(severity, {"node": node}) for severity, node in asked] == [True, False, False]
     assert (parse_severities([]), parse_severities(["none"])) == (tuple(Severity), ())
     with pytest.raises(InvalidArgument):
         parse_severities(["none", "info"])
@@ -126,8 +131,8 @@ def test_stars_match_as_in_a_shell() -> None:
 
 def test_cut_splits_neither_a_character_nor_an_escape() -> None:
     escapes = str.maketrans({"<": "&lt;"})
-    assert [fitted("<<<", most, escapes) for most in (12, 11, 10)] == ["&lt;&lt;&lt;", "&lt;&lt;…", "&lt;…"]
-    assert fitted("😀😀😀", 10) == "😀…"
+    assert [fit_text("<<<", most, escapes) for most in (12, 11, 10)] == ["&lt;&lt;&lt;", "&lt;&lt;…", "&lt;…"]
+    assert fit_text("😀😀😀", 10) == "😀…"
 
 
 @pytest.mark.parametrize(

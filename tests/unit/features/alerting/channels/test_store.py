@@ -45,7 +45,7 @@ async def test_channel_is_kept_sealed_sent_through_replaced_and_removed(
         with pytest.raises(InvalidArgument, match="cannot add another channel"):
             await store.add(replace(channel, name="second"), secrets, replace=False)
         await store.add(channel, secrets, replace=True)
-        await until(lambda: store.open_known("webhook") == (channel, secrets))
+        await until(lambda: store.decrypt_cached("webhook") == (channel, secrets))
         assert await sender.send("webhook", DOWN) == Delivered()
     (row,) = node.meta.view.records("")
     assert b"HookSecretPath" not in row.body + row.sealed

@@ -186,10 +186,10 @@ async def test_open_alert_reaches_a_new_channel_when_those_of_its_policy_are_gon
     cluster.receivers.clear()
     cluster.hold(DISK, disk="1")
     await sleep(SETTLED)
-    assert "Disk" in (await cluster.service.snapshot()).unheard_rules()
+    assert "Disk" in (await cluster.service.snapshot()).unrouted_rules()
     chat = cluster.receivers["chat"] = Receiver(channel=CHAT)
     await sleep(5)
-    assert (chat.actions, (await cluster.service.snapshot()).unheard_rules()) == (["trigger"], ())
+    assert (chat.actions, (await cluster.service.snapshot()).unrouted_rules()) == (["trigger"], ())
 
 
 @story

@@ -16,7 +16,7 @@ from dwd.features.alerting.engine import store
 from dwd.features.alerting.engine.core import overrides, states
 from dwd.features.alerting.engine.core.response import ResponseTimes
 from dwd.features.alerting.engine.core.values import RuleOverride
-from dwd.features.alerting.why import explained
+from dwd.features.alerting.why import explain_alert
 from dwd.features.alerting.wiring import alert_service
 from tests.support.fakes.alert_cluster import DISK, NODE, TEST_RULES, AlertCluster, AlertNode
 from tests.unit.features.alerting.engine.stories import SETTLED, acknowledge, states_of, story
@@ -147,7 +147,7 @@ async def test_rule_is_tuned_disabled_and_reset(cluster: AlertCluster) -> None:
 
     await tune(RuleOverride(rule="Disk", for_seconds=0, threshold=7))
     await tune(RuleOverride(rule="Disk", severity=Severity.INFO))
-    assert overrides.in_force(TEST_RULES, (await cluster.stored()).tunings)["Disk"].threshold == 7
+    assert overrides.effective_rules(TEST_RULES, (await cluster.stored()).tunings)["Disk"].threshold == 7
     cluster.hold(DISK, disk="1")
     await sleep(5)
     assert [one.severity for one in cluster.receivers["chat"].messages] == [Severity.INFO]
@@ -177,7 +177,7 @@ async def test_why_says_what_each_alert_waits_for(cluster: AlertCluster) -> None
     cluster.hold(DISK, node="n9", disk="1")
     await sleep(SETTLED)
     snapshot = await cluster.service.snapshot()
-    node, disk = (explained(snapshot, alert) for alert in snapshot.alerts)
+    node, disk = (explain_alert(snapshot, alert) for alert in snapshot.alerts)
     assert (node.standing, node.subjects) == ("critical, firing: Node n9 is down", ("alert/a1", "node/n9"))
     assert [reason.next for reason in node.reasons] == ["look n9", "dwctl alert ack a1"]
     assert disk.reasons[-1].waits_for == "alert a1 to end"

@@ -23,7 +23,7 @@ async def test_waiting_lost_and_edited_acts_raise_alerts(alerts: Bench, tmp_path
     async with audit_nodes(tmp_path, 1) as (node,):
         spool = Spool(OsFiles(), tmp_path / "spool")
         recorder = Recorder(node=node.node.id, meta=node.node.client, spool=spool, clock=node.clock, bytes_max=1)
-        with metrics.exported(recorder.status):
+        with metrics.export_gauges(recorder.status):
             recorder.note(act())  # it waits, for this recorder does not run yet
             await alerts.is_quiet("AuditTrailBehind", "AuditGap", "AuditChainBroken")
             node.clock.ahead_ms = 20_000

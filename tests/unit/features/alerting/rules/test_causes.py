@@ -44,7 +44,7 @@ from dwd.features.vulnerabilities.local_scan import LocalScan
 from dwd.meta.core.control.commands import AddOperator, RevokeOperator, UpdateNode
 from dwd.meta.core.control.rows import Role
 from dwd.meta.core.versions import NEWEST
-from dwd.meta.records import Records, numbered
+from dwd.meta.records import Records, zero_padded_name
 from dwd.net.pki.authority import AUTHORITY_DAYS, create_authority
 from dwd.net.rpc.routes.table import Route
 from dwd.node import network
@@ -89,7 +89,7 @@ async def test_versions_are_mixed_until_the_last_node_is_upgraded(alerts: Bench,
             await meta.control(now, deadline=soon())
 
         await meta.control(add_node(2), deadline=soon())
-        alerts.report(lambda: control.of_members(meta.view.topology(), CLOCK.unix_ms()))
+        alerts.report(lambda: control.member_gauges(meta.view.topology(), CLOCK.unix_ms()))
         await alerts.is_quiet("VersionMix")
         await upgrade(1)
         await alerts.fires("VersionMix")
@@ -107,7 +107,7 @@ async def test_an_upgrade_alerts_when_it_is_left_halfway_or_unfinalised(alerts: 
             upgrade = Upgrade(
                 number=1, order=UpgradeSpec(target="1.1.0"), source="1.0.0", phase=phase, phase_unix_ms=since
             )
-            await Records(UPGRADES, Upgrade, meta=meta, clock=CLOCK).put(numbered(1), upgrade)
+            await Records(UPGRADES, Upgrade, meta=meta, clock=CLOCK).put(zero_padded_name(1), upgrade)
 
         alerts.report(lambda: signals(FakeContext(meta=meta, clock=CLOCK)))
         await enter(Phase.STOPPED)
@@ -157,17 +157,17 @@ async def test_replica_stays_leaderless_and_quarantined_until_the_others_return(
         for other in others:
             await other.crash()
         await until(lambda: not left.host.leader_node(GROUP))
-        seen = list(finish(node.of_groups(left.host, (), 0)))
+        seen = list(finish(node.group_gauges(left.host, (), 0)))
         alerts.report(lambda: iter(seen))
         await alerts.fires("GroupsWithoutLeader")
         await alerts.is_quiet("ReplicaBroken")
         await left.host.quarantine(GROUP, "a row is not what was written")
-        seen[:] = finish(node.of_groups(left.host, (), 0))
+        seen[:] = finish(node.group_gauges(left.host, (), 0))
         await alerts.fires("ReplicaBroken")
         for other in others:
             await other.restart()
         await until(lambda: left.host.serves(GROUP) and left.host.leader_node(GROUP))
-        seen[:] = finish(node.of_groups(left.host, (), 0))
+        seen[:] = finish(node.group_gauges(left.host, (), 0))
         await alerts.resolves("ReplicaBroken")
         await alerts.resolves("GroupsWithoutLeader")
 
@@ -190,7 +190,7 @@ async def test_worker_alarms_while_it_fails_each_time(alerts: Bench, monkeypatch
         workers, ailing = WorkerRunner(tasks, CLOCK, SystemRng()), Ailing()
         workers.add(ailing)
         await until(lambda: workers.snapshot()[0].failures_in_row >= 5)
-        alerts.report(lambda: node.of_workers(workers.snapshot(), set()))
+        alerts.report(lambda: node.worker_gauges(workers.snapshot(), set()))
         assert (await alerts.fires("WorkerFailing")).labels == (("node", "n1"), ("worker", "blocks.gc"))
         ailing.mended = True
         await until(lambda: not workers.snapshot()[0].failures_in_row)
@@ -221,7 +221,7 @@ async def test_device_alarms_while_it_hangs_and_while_it_is_read_only(
             seen[:] = await reports.devices(recount=False)
 
         await snapshot()
-        alerts.report(lambda: node.of_devices(seen))
+        alerts.report(lambda: node.device_gauges(seen))
         await alerts.is_quiet("DeviceHung", "DeviceReadOnly")
         with monkeypatch.context() as disk:
             disk.setattr(made.files.inner, "is_read_only", lambda _: not answers.wait())
@@ -261,7 +261,7 @@ async def test_day_is_named_while_a_device_fills_at_a_steady_pace(
 def serve(requests: int) -> None:
     record = gateway.AccessRecord(request_id="r", method="GET", operation="GetObject", status=200)
     for _ in range(requests):
-        gateway.finished(record, 0.001, CLOCK, log=False)
+        gateway.record_request(record, 0.001, CLOCK, log=False)
 
 
 @pytest.mark.campaign
@@ -287,7 +287,7 @@ async def test_commits_are_unusual_while_they_take_ten_times_as_long_as_on_other
 
 @proves("CertificateEnding", "CertificateAboutToEnd")
 async def test_certificate_alarms_ever_louder_until_it_is_renewed(alerts: Bench, world: World) -> None:  # noqa: F811
-    alerts.report(lambda: node.of_certificate(world.own.standing().life, world.clock.unix_ms()))
+    alerts.report(lambda: node.of_certificate(world.own.get_status().life, world.clock.unix_ms()))
     world.clock.advance(68 * DAY)
     await alerts.is_quiet("CertificateEnding")
     world.clock.advance(2 * DAY)
@@ -322,9 +322,9 @@ async def test_operator_who_stays_away_is_named_until_revoked(alerts: Bench, tmp
         )
         await meta.control(ann, deadline=soon())
         membership = Membership(NodeId(1), {})
-        membership.admit_operators(meta.view.operators())
+        membership.update_operators(meta.view.operators())
         network.OPERATORS_LEFT.watch(lambda: network._operators_left(membership, now_ms))
-        alerts.report(lambda: control.of_operators(meta.view.operators().operators, now_ms))
+        alerts.report(lambda: control.operator_gauges(meta.view.operators().operators, now_ms))
         now_ms += 15 * DAY * 1000
         await alerts.is_quiet("OperatorCertificateEnding")
         now_ms += 10 * DAY * 1000
@@ -400,7 +400,7 @@ async def test_drill_is_overdue_until_it_runs_and_has_failed_until_it_passes(
 async def test_scan_alerts_of_a_finding_and_of_a_stale_database(alerts: Bench, tmp_path: Path) -> None:
     scans, own = Rig(tmp_path, alerts.clock), LocalScan("n1")
     await alerts.is_quiet("DependencyVulnerable", "DependencyScanUnknown")
-    own.follow(scans.watch.latest)
+    own.publish_scans(scans.watch.latest)
     scans.publish(osv("X-1", "kit"))
     await scans.watch.work()
     await alerts.is_quiet("DependencyScanUnknown")

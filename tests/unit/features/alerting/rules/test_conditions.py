@@ -74,7 +74,10 @@ async def test_composite_is_unknown_when_its_second_part_is(watched: Watched) ->
     watched.kill("n2")
     watched.history.drop("dwd.cluster.member.maintenance")
     found = await watched.judge("NodeDown")
-    assert (found.verdict(N2), found.unjudged) == (UNKNOWN, "the control group leader has not reported all metrics yet")
+    assert (found.verdict(N2), found.missing_data_reason) == (
+        UNKNOWN,
+        "the control group leader has not reported all metrics yet",
+    )
 
 
 async def test_nothing_of_a_node_is_clear_when_it_does_not_answer(watched: Watched) -> None:
@@ -82,7 +85,7 @@ async def test_nothing_of_a_node_is_clear_when_it_does_not_answer(watched: Watch
     assert (await watched.judge("DeviceFailed")).verdict(DEVICE) is HOLDS
     watched.kill("n2")
     found = await watched.judge("DeviceFailed")
-    assert (found.verdict(DEVICE), found.unjudged) == (UNKNOWN, "no response from n2")
+    assert (found.verdict(DEVICE), found.missing_data_reason) == (UNKNOWN, "no response from n2")
     assert found.verdict((("device", "gone"), ("node", "n3"))) is CLEAR
 
 
@@ -228,7 +231,7 @@ async def test_other_rules_are_judged_when_one_has_a_bug(watched: Watched) -> No
     broken = replace(RULE["NodeDown"], name="Broken", condition=Threshold(MEMBER_DOWN, says="{typo}"))
     judged = await watched.evaluator.evaluate([broken, RULE["NodeDown"]])
     assert [one.verdict(N2) for one in judged] == [UNKNOWN, HOLDS]
-    assert "KeyError" in judged[0].unjudged
+    assert "KeyError" in judged[0].missing_data_reason
 
 
 class Refusing(MemoryHistory):
@@ -246,4 +249,4 @@ async def test_rules_are_not_judged_when_the_history_refuses_their_queries(refus
     history = Refusing(clock)
     history.refused = refused
     judged = await Evaluator(history, clock).evaluate(all_rules())
-    assert [one.verdict(N2) for one in judged if one.unjudged == "it is too large"] == [UNKNOWN] * unknown
+    assert [one.verdict(N2) for one in judged if one.missing_data_reason == "it is too large"] == [UNKNOWN] * unknown

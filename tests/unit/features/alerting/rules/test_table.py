@@ -10,7 +10,7 @@ from string import Formatter
 from dwctl import manual
 from dwd.features.alerting.core.rule import Rule
 from dwd.features.alerting.rules.table import all_rules
-from dwd.features.metrics.catalogue import declared, reads
+from dwd.features.metrics.catalogue import find_metric, supported_reads
 from tools import command_lines, metrics
 
 ROOT = Path(__file__).parents[5]
@@ -29,10 +29,10 @@ SAMPLES = {"group": "3", "depth": "content", "job_id": "j7", "region": "us"}
 
 def faults(rule: Rule) -> Iterator[str]:
     for need in rule.condition.needs():
-        query, instrument = need.query, declared(need.query.metric)
+        query, instrument = need.query, find_metric(need.query.metric)
         named = {*query.by, *(matcher.label for matcher in query.where)}
         yield from (f"{query.metric} has no label {name}" for name in named - {"node", *instrument.labels})
-        if query.read not in reads(instrument):
+        if query.read not in supported_reads(instrument):
             yield f"{query.metric} has no {query.read}"
     used = {name for _, name, _, _ in Formatter().parse(rule.summary + rule.command) if name}
     yield from (f"it has no label {name}" for name in {*used, *rule.group_by} - {*rule.condition.labels})

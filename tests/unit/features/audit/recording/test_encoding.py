@@ -70,12 +70,12 @@ def test_other_bytes_are_refused(body: bytes) -> None:
 def test_signature_covers_every_field_of_a_root() -> None:
     key = Ed25519PrivateKey.generate()
     root, public = replace(ROOT, signature=key.sign(ROOT.message)), key.public_key().public_bytes_raw()
-    assert root.signed_by(public)
-    assert not root.signed_by(b"no key")
+    assert root.is_signed_by(public)
+    assert not root.is_signed_by(b"no key")
     for field in fields(Root):
         value = getattr(root, field.name)
         other = value + 1 if isinstance(value, int) else value[:-1] + ("d" if isinstance(value, str) else b"??")
-        assert not replace(root, **{field.name: other}).signed_by(public), field.name
+        assert not replace(root, **{field.name: other}).is_signed_by(public), field.name
 
 
 def test_tree_is_that_of_rfc_9162_also_when_it_goes_on_from_its_peaks() -> None:

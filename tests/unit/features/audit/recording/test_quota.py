@@ -54,7 +54,9 @@ def test_known_callers_go_on_when_a_minority_of_voters_is_full() -> None:
 
 async def is_served(middleware: Middleware, effect: Effect, bucket: str, **fields: Any) -> bool:
     try:
-        async with middleware.passing(Request(door=Interface.S3, action="Any", effect=effect, bucket=bucket, **fields)):
+        async with middleware.wrap_request(
+            Request(door=Interface.S3, action="Any", effect=effect, bucket=bucket, **fields)
+        ):
             return True
     except Busy:
         return False
@@ -85,7 +87,9 @@ async def test_only_what_would_be_recorded_is_refused_and_strangers_first(tmp_pa
 async def test_only_deletes_of_known_callers_pass_when_the_disk_is_full() -> None:
     middleware = Middleware()
     middleware.demands.append(lambda _request: Audit.ALL)
-    middleware.quotas.append(RequestAuditor(MemoryAuditLog(), CLOCK, lambda: Limit.EVERYBODY, lambda: True).limit)
+    middleware.quotas.append(
+        RequestAuditor(MemoryAuditLog(), CLOCK, lambda: Limit.EVERYBODY, lambda: True).require_space
+    )
     assert await is_served(middleware, Effect.DELETE, "all", who="user/ann")
     assert not await is_served(middleware, Effect.DELETE, "all")
     assert not await is_served(middleware, Effect.WRITE, "all", who="user/ann")
@@ -95,7 +99,7 @@ def test_refusals_for_lack_of_space_do_not_fill_the_log(monkeypatch: pytest.Monk
     monkeypatch.setattr(telemetry, "_LOG", log := CapturingLogger())
     for code in ("audit.full", "meta.no_space"):
         record = telemetry.AccessRecord(request_id="1", method="GET", status=503, error=code)
-        telemetry.finished(record, 0.0, CLOCK, log=False)
+        telemetry.record_request(record, 0.0, CLOCK, log=False)
     assert [call.kwargs["error"] for call in log.calls] == ["meta.no_space"]
 
 

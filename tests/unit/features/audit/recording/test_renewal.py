@@ -28,7 +28,7 @@ async def rooted(node: AuditNode) -> None:
 async def test_new_key_verifies_the_whole_trail_and_the_former_signs_no_later_root(tmp_path: Path) -> None:
     async with audit_nodes(tmp_path, 2, holders=1) as (voter, other):
         await rooted(voter)
-        stolen, digest = voter.keys.known(), (await other.reader.roots(1, 1))[0].digest
+        stolen, digest = voter.keys.cached_key(), (await other.reader.roots(1, 1))[0].digest
         for _ in range(2):
             await voter.reader.rotate_key()
             await rooted(other)
@@ -56,7 +56,7 @@ async def test_leader_finishes_a_rotation_that_was_cut_off(tmp_path: Path) -> No
 async def test_neither_is_done_while_a_node_of_an_earlier_release_may_run(tmp_path: Path) -> None:
     async with audit_nodes(tmp_path, 1, founded=False) as (node,):
         await raise_control([node], RENEWAL_VERSION - 1)
-        for attempt in (node.keys.rotate, Restart(meta=node.node.client, clock=CLOCK).founded):
+        for attempt in (node.keys.rotate, Restart(meta=node.node.client, clock=CLOCK).find_group_record):
             with pytest.raises(Conflict, match="version 19"):
                 await attempt()
 
@@ -69,16 +69,16 @@ async def test_restarted_trail_begins_with_the_note_and_is_anchored_from_root_1(
         await anchors._records.put("far", row)
         await rooted(node)
         key, restart = await node.reader.public_key(), Restart(meta=meta, clock=CLOCK)
-        founded = await restart.founded()
+        founded = await restart.find_group_record()
         assert founded is not None
         await node.node.host.drop_replica(AUDIT_GROUP)
-        await restart.order(founded, node.node.id, note)
+        await restart.request_restart(founded, node.node.id, note)
         node.recorder.note(act(5))
         await node.founder.work()
         root = await node.reader.root_now()
         assert root is not None
-        assert (root.number, root.signed_by(key), restart.count()) == (1, True, 1)
+        assert (root.number, root.is_signed_by(key), restart.count()) == (1, True, 1)
         assert [record.act for record in await node.reader.read(1, 9)] == [note, act(5)]
         assert [kept.value for kept in anchors.known()] == [replace(row, anchored=0, restarts=1)]
         with pytest.raises(Conflict):
-            await restart.order(founded, node.node.id, note)
+            await restart.request_restart(founded, node.node.id, note)

@@ -11,7 +11,7 @@ import pytest
 
 from dwd.base.errors import Corrupt, InvalidArgument, InvariantViolation, NotFound, Unavailable
 from dwd.base.formats.audit.events import Outcome, encode_event
-from dwd.base.formats.audit.records import GENESIS, Record, chained
+from dwd.base.formats.audit.records import GENESIS, Record, build_chained_record
 from dwd.base.ids import AUDIT_GROUP
 from dwd.features.audit.recording.bootstrap import KEY_KIND, BootstrapState
 from dwd.features.audit.recording.core.queries import Query
@@ -71,7 +71,8 @@ def forge(node: AuditNode, record: Record, user: str) -> None:
     body = encode_event(replace(record.act, user=user))
     node.sql("UPDATE chunks SET acts = ? WHERE first = ?", join_events([body]), record.sequence)
     node.sql(
-        "UPDATE trail SET hash = ?", chained(record.sequence, record.stamp, record.node, record.previous, body).hash
+        "UPDATE trail SET hash = ?",
+        build_chained_record(record.sequence, record.stamp, record.node, record.previous, body).hash,
     )
 
 
@@ -90,12 +91,14 @@ async def test_acts_of_all_nodes_form_one_chain_under_signed_roots(nodes: list[A
     assert [record.act for record in records] == [act(number) for number in range(5)]
     assert [record.node for record in records] == [1, 2, 3, 4, 4]
     assert [record.previous for record in records] == [GENESIS, *(record.hash for record in records[:-1])]
-    assert all(one == chained(one.sequence, one.stamp, one.node, one.previous, one.body) for one in records)
+    assert all(
+        one == build_chained_record(one.sequence, one.stamp, one.node, one.previous, one.body) for one in records
+    )
     roots, key = await outsider.roots(1, 100), await nodes[0].reader.public_key()
     assert (roots[0].first, roots[-1]) == (1, second)
     assert all((after.first, after.previous) == (root.last + 1, root.digest) for root, after in pairwise(roots))
     for root in roots:
-        assert root.signed_by(key)
+        assert root.is_signed_by(key)
         assert root.tree == tree_root(record.hash for record in records[root.first - 1 : root.last])
     assert (await outsider.root_of(4), await outsider.root_of(6)) == (first, None)
     with pytest.raises(InvariantViolation):

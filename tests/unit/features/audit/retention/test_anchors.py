@@ -45,7 +45,7 @@ async def kept(tmp_path: Path) -> AsyncIterator[Kept]:
 
 
 async def held(kept: Kept) -> list[tuple[int, bytes]]:
-    return [one for row in await kept.anchors.rows() async for one in kept.anchors.held(row)]
+    return [one for row in await kept.anchors.rows() async for one in kept.anchors.list_anchored_roots(row)]
 
 
 async def own(kept: Kept, *numbers: int) -> list[tuple[int, bytes]]:
@@ -105,7 +105,7 @@ async def test_listing_of_versions_goes_on_where_the_server_says() -> None:
     pages = (f"{more}<Version><Key>a</Key></Version>", "<Version><Key>b</Key></Version>")
     answers = [Scripted(body=f"<ListVersionsResult>{page}</ListVersionsResult>".encode()) for page in pages]
     async with scripted(answers) as (bucket, seen):
-        assert [key async for key in bucket.keys_ever("")] == ["a", "b"]
+        assert [key async for key in bucket.iter_version_keys("")] == ["a", "b"]
     assert "key-marker=a" in seen[1].target
     assert "version-id-marker=7" in seen[1].target
 
@@ -200,7 +200,7 @@ async def test_silent_anchor_holds_up_no_other_and_one_that_lost_a_root_says_so(
 
 @proves("AuditAnchorBehind")
 async def test_anchor_alarms_while_it_lacks_a_root_for_hours(alerts: Bench, kept: Kept, tmp_path: Path) -> None:  # noqa: F811
-    ANCHOR_BEHIND.watch(kept.anchors.behind)
+    ANCHOR_BEHIND.watch(kept.anchors.lag_readings)
     with timestamp_authority(tmp_path / "tsa") as authority:
         await kept.anchors.add("tsa", stamping(authority))
         kept.clock.advance(86_400)

@@ -12,7 +12,7 @@ import pytest
 
 from dwd.base.errors import Corrupt, PermissionDenied
 from dwd.base.formats.audit.events import encode_event
-from dwd.base.formats.audit.records import chained
+from dwd.base.formats.audit.records import build_chained_record
 from dwd.base.formats.audit.verifier import verify
 from dwd.base.units import DAY_MS
 from dwd.base.versions import Lock, LockMode
@@ -90,7 +90,7 @@ async def test_queries_exports_and_proofs_are_the_same_after_trimming(kept: Kept
 
 async def test_segments_of_two_nodes_that_sealed_at_once_give_each_record_once(kept: Kept) -> None:
     before = await exported(kept.history)
-    await kept.retention.archiver.seal(2)
+    await kept.retention.archiver.archive_segment(2)
     stale = await kept.archive.open()
     await kept.archive._change(stale, replace(stale.value, sealed=0))
     await kept.settle(91)
@@ -156,7 +156,9 @@ async def test_nothing_is_trimmed_whose_segment_is_damaged(kept: Kept, monkeypat
 async def test_nothing_is_trimmed_that_was_sealed_from_an_edited_replica(kept: Kept) -> None:
     for at, record in enumerate(kept.trail.records[:3]):
         previous = kept.trail.records[at - 1].hash if at else record.previous
-        kept.trail.records[at] = chained(record.sequence, record.stamp, record.node, previous, encode_event(act()))
+        kept.trail.records[at] = build_chained_record(
+            record.sequence, record.stamp, record.node, previous, encode_event(act())
+        )
     with pytest.raises(Corrupt, match="do not match root 1"):
         await kept.settle(91)
     assert (await kept.trail.head()).first == 1

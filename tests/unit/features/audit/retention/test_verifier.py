@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from dwd.base.formats.audit import lines, verifier
 from dwd.base.formats.audit.events import TEXT_FIELDS, encode_event
-from dwd.base.formats.audit.records import Record, chained
+from dwd.base.formats.audit.records import Record, build_chained_record
 from dwd.base.formats.audit.verifier import CLOSING_PREFIX, Broken, Fault, Verifier, verify
 from dwd.features.audit.retention.proofs import prove
 from tests.support.fakes.audit_retention_node import act, exported, hot_history
@@ -61,7 +61,7 @@ async def sample() -> Sample:
 
 
 def rehashed(record: Record, previous: bytes, user: str) -> Record:
-    return chained(record.sequence, record.stamp, record.node, previous, encode_event(act(user=user)))
+    return build_chained_record(record.sequence, record.stamp, record.node, previous, encode_event(act(user=user)))
 
 
 def test_export_is_sound_in_pieces_of_any_size_and_is_plain_json(sample: Sample) -> None:

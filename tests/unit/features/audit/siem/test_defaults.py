@@ -10,8 +10,8 @@ import pytest
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.json_form import from_json
 from dwd.features.audit.siem.core import syslog
-from dwd.features.audit.siem.core.sinks import Sink, SinkKind, checked, vendor_port
-from dwd.features.audit.siem.delivery import with_message_size, with_port
+from dwd.features.audit.siem.core.sinks import Sink, SinkKind, validate_sink, vendor_port
+from dwd.features.audit.siem.delivery import choose_port, with_message_size
 from tests.support.fakes.audit_nodes import act
 from tests.support.fakes.memory_audit_log import MemoryAuditLog
 
@@ -29,9 +29,9 @@ async def test_vendor_port_is_used_unless_only_the_web_port_is_open(listening: t
             endpoint = f"https://127.0.0.1:{server.getsockname()[1]}"
             sinks[name] = Sink(name="soc", kind=SinkKind.SPLUNK, endpoint=endpoint, networks=("127.0.0.1",))
         port = vendor.getsockname()[1]
-        assert await with_port(sinks["web"], port, None) == sinks["web" if listening == ("web",) else "vendor"]
+        assert await choose_port(sinks["web"], port, None) == sinks["web" if listening == ("web",) else "vendor"]
         for old in sinks.values():
-            assert await with_port(sinks["web"], port, old) == old
+            assert await choose_port(sinks["web"], port, old) == old
 
 
 def test_port_is_chosen_only_for_https_without_one() -> None:
@@ -43,7 +43,7 @@ def test_sink_of_release_1_1_gets_whole_messages_even_when_it_is_replaced() -> N
     old, trail = from_json(Sink, b'{"name":"soc","kind":"syslog","endpoint":"tls://logs:6514"}'), MemoryAuditLog()
     trail.note(act(1, after="x" * 20_000))
     for sink in (old, with_message_size(SYSLOG, old, is_given=False, active_version=19)):
-        assert b"x" * 20_000 in syslog.frames(sink, trail.records, "prod")
+        assert b"x" * 20_000 in syslog.encode_frames(sink, trail.records, "prod")
 
 
 @pytest.mark.parametrize(("is_given", "version", "size"), [(False, 19, 8_000), (True, 19, 0), (False, 18, 0)])
@@ -57,4 +57,4 @@ def test_size_is_refused_when_it_cannot_be_obeyed() -> None:
         with_message_size(sized, None, is_given=True, active_version=18)
     for bad in (replace(sized, message_bytes_max=100), replace(sized, kind=SinkKind.SPLUNK, endpoint="https://h")):
         with pytest.raises(InvalidArgument, match="message size"):
-            checked(bad, "token")
+            validate_sink(bad, "token")

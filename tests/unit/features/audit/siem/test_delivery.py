@@ -14,7 +14,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.formats.audit.events import AuditEvent, Outcome
 from dwd.base.formats.audit.records import Record
 from dwd.features.audit.siem.core import elastic, splunk, syslog
-from dwd.features.audit.siem.core.sinks import Receipt, Sink, SinkKind, checked
+from dwd.features.audit.siem.core.sinks import Receipt, Sink, SinkKind, validate_sink
 from dwd.features.audit.siem.delivery import deliver
 from tests.s3.certificate import self_signed
 from tests.support.fakes.audit_nodes import act
@@ -43,7 +43,7 @@ def sink_at(kind: SinkKind, endpoint: str, **more: Any) -> Sink:
 async def test_events_arrive_with_the_fields_of_ecs(kind: SinkKind, tmp_path: Path) -> None:
     tls = self_signed(tmp_path)
     with VENDORS[kind](tls) as vendor, bytewise_answers():
-        sink = checked(sink_at(kind, vendor.endpoint, authority=tls[0].read_bytes()), vendor.key)
+        sink = validate_sink(sink_at(kind, vendor.endpoint, authority=tls[0].read_bytes()), vendor.key)
         assert await deliver(sink, vendor.key, records(), "prod") == Receipt(taken=2)
         assert "not trusted" in (await deliver(replace(sink, authority=b""), vendor.key, records(), "prod")).failure
     first, second = vendor.taken
@@ -59,7 +59,7 @@ async def test_events_arrive_with_the_fields_of_ecs(kind: SinkKind, tmp_path: Pa
 @pytest.mark.parametrize("kind", VENDORS)
 async def test_nothing_counts_as_taken_when_the_sink_misbehaves(kind: SinkKind) -> None:
     with VENDORS[kind]() as vendor:
-        sink = checked(sink_at(kind, vendor.endpoint), vendor.key)
+        sink = validate_sink(sink_at(kind, vendor.endpoint), vendor.key)
         for fault in Fault:
             vendor.fail(fault)
             got = await deliver(sink, vendor.key, records(), "prod", seconds=0.05 if fault is Fault.SILENCE else 30)
@@ -133,9 +133,9 @@ async def test_syslog_has_nothing_unless_it_read_to_the_end(tmp_path: Path) -> N
 )
 def test_bad_sink_is_refused_without_quoting_it(wrong: dict[str, Any]) -> None:
     good = sink_at(SinkKind.SPLUNK, "https://SIEM/")
-    assert checked(good, "token").endpoint == "https://siem:443"
+    assert validate_sink(good, "token").endpoint == "https://siem:443"
     with pytest.raises(InvalidArgument) as caught:
-        checked(replace(good, **wrong), "token")
+        validate_sink(replace(good, **wrong), "token")
     assert caught.value.hint
     assert "hush" not in caught.value.message + caught.value.hint
 
@@ -153,6 +153,6 @@ async def test_events_count_as_taken_when_splunk_is_nearly_full(code: int) -> No
 def test_syslog_message_fits_when_every_text_is_huge(kind: SinkKind, size: int) -> None:
     trail = MemoryAuditLog()
     trail.note(replace(act(1), **{one.name: "😀=" * 3_000 for one in fields(AuditEvent) if one.type == "str"}))
-    message = syslog.frames(sink_at(kind, "", message_bytes_max=size), trail.records, "prod").partition(b" ")[2]
+    message = syslog.encode_frames(sink_at(kind, "", message_bytes_max=size), trail.records, "prod").partition(b" ")[2]
     assert size / 2 < len(message) <= size
     assert trail.records[0].hash.hex().encode() in message

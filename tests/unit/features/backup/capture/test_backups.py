@@ -321,7 +321,7 @@ async def test_pace_rests_only_for_busy_clients_and_for_its_bandwidth(
     one = pace.Pace(parts, bytes_per_second=limit, gives_way=True)
     for _ in range(8):
         passed.append(1)
-        await one.spend(1024)
+        await one.throttle(1024)
     assert sum(passed) - 8 == rested
 
 
@@ -380,9 +380,9 @@ async def test_cut_waits_for_a_shard_whose_clock_is_behind() -> None:
 
     parts: Any = SimpleNamespace(meta=SimpleNamespace(shard=shard), clock=CLOCK, deadline=soon)
     acknowledged = (await shard(1)).stamp
-    assert acknowledged <= await holds.Hold(parts, "h", (GroupId(1), GroupId(2))).cut() <= min(last.values())
+    assert acknowledged <= await holds.Hold(parts, "h", (GroupId(1), GroupId(2))).take_watermark() <= min(last.values())
     with pytest.raises(Unavailable, match="clocks differ"):
-        await holds.Hold(parts, "h", (GroupId(1), GroupId(100_000))).cut()
+        await holds.Hold(parts, "h", (GroupId(1), GroupId(100_000))).take_watermark()
 
 
 @pytest.mark.parametrize("continuous", [False, True])

@@ -39,7 +39,7 @@ async def change(keep: Keep) -> None:
     """Writes on both sides of the cut, and notes each state by the stamp of its last write."""
     for key, data in (("a", None), ("z", None), ("b", b"%d" % len(keep.states)), ("y", b"%d" % -len(keep.states))):
         await keep.put(key, data)
-        keep.states[await holds.Hold(keep.parts, "none", keep.parts.meta.shards()).cut()] = dict(keep.held)
+        keep.states[await holds.Hold(keep.parts, "none", keep.parts.meta.shards()).take_watermark()] = dict(keep.held)
 
 
 async def require_no_gap(keep: Keep) -> None:

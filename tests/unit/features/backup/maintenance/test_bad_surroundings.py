@@ -18,11 +18,11 @@ from dwd.features.backup.capture.copier import Copier
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Repo, repos
 from dwd.features.backup.core.timetable import Timetable
-from dwd.features.backup.maintenance.prune_plan import choose
+from dwd.features.backup.maintenance.prune_plan import plan_prune
 from dwd.features.backup.maintenance.repo_scan import RepoScan
 from dwd.features.backup.repository.blobs import BlobWriter
 from dwd.features.backup.repository.chain import read_chain
-from dwd.features.backup.repository.core.segments import Segment, archived_at, hold_folder
+from dwd.features.backup.repository.core.segments import Segment, hold_folder, parse_archive_path
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.schedules import Schedule, Scheduler, schedules
 from dwd.features.backup.startup import lacks_directory
@@ -94,7 +94,7 @@ async def test_a_prune_spares_the_packs_of_a_segment_that_a_frozen_archiver_may_
     put = DirectoryTarget.put
 
     async def frozen(target: DirectoryTarget, path: str, pieces: Any) -> bool:
-        for _ in range(2 * isinstance(archived_at(path), Segment)):
+        for _ in range(2 * isinstance(parse_archive_path(path), Segment)):
             await keep.done("backup.prune", repo="r")
         return await put(target, path, pieces)
 
@@ -174,7 +174,7 @@ async def test_a_clock_that_is_ahead_expires_no_window(keep: Keep) -> None:
     await keep.back_up()
     repository, far = (await keep.reader()).repository, keep.parts.clock.unix_ms() + YEAR_MS
     ahead: Any = SimpleNamespace(clock=SimpleNamespace(unix_ms=lambda: far), records=keep.parts.records)
-    pruning, _ = await choose(ahead, "r", repository, await read_chain(repository), ())
+    pruning, _ = await plan_prune(ahead, "r", repository, await read_chain(repository), ())
     assert not pruning.remove
 
 

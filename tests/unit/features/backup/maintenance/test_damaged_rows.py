@@ -34,7 +34,7 @@ async def test_runs_and_the_archive_go_on_when_a_row_is_damaged(
     assert "1 unreadable version, such as apples/'bad'" in (await keep.node.run("backup.run", policy="p")).error
     await keep.put("bad too", b"small")
     view = await (await keep.reader()).view_at(await keep.ship("later"))
-    found = {one.name.key: one.unsaved async for one in view.versions()}
+    found = {one.name.key: one.lacks_data async for one in view.versions()}
     assert found == {"bad": True, "bad too": True, "good": False, "later": False}
     assert not [kept async for kept in gaps(keep.parts, "r").each()]
     await keep.retain()

@@ -15,13 +15,13 @@ from dwd.features.backup.capture import tree_builder
 from dwd.features.backup.capture.archiver import Archiver
 from dwd.features.backup.capture.status import BLOCKED, BackupWatch, status_of
 from dwd.features.backup.catalogue import repo_lock
-from dwd.features.backup.catalogue.entries import written
+from dwd.features.backup.catalogue.entries import read_manifest_digests
 from dwd.features.backup.repository.targets import directory
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.repository.targets.port import is_full
 from dwd.features.backup.repository.targets.s3 import S3Target
 from dwd.meta.core.control.job_rows import JobState
-from dwd.objects.s3client.core.refusals import refusal
+from dwd.objects.s3client.core.refusals import parse_error_response
 from dwd.runtime.pacing import PACE_FULL
 from tests.support.fakes.waiting import until
 from tests.unit.features.backup.maintenance.conftest import Keep
@@ -127,7 +127,7 @@ async def test_prune_of_a_full_target_ends_when_it_dies_after_each_change(
     )
     await keep.done("backup.prune", repo="r")
     assert len(seen) >= 9
-    assert (await keep.restorable(), list(await written(keep.parts, "r"))) == (stamps[2:], [2])
+    assert (await keep.restorable(), list(await read_manifest_digests(keep.parts, "r"))) == (stamps[2:], [2])
     assert (await repo_lock.claims(keep.parts, "r")).owed is None
 
 
@@ -219,7 +219,7 @@ async def test_run_alarms_and_writes_nothing_when_the_target_is_not_mounted(keep
 )
 async def test_server_without_room_counts_as_full(status: int, code: str, *, full: bool) -> None:
     async def insist(_: object) -> None:
-        raise refusal(status, {}, f"<Error><Code>{code}</Code></Error>".encode()).error
+        raise parse_error_response(status, {}, f"<Error><Code>{code}</Code></Error>".encode()).error
 
     bucket: Any = SimpleNamespace(insist=insist)
     with pytest.raises(DwError) as raised:

@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from dwd.base.errors import InvalidArgument, PermissionDenied
-from dwd.features.backup.catalogue.entries import written
+from dwd.features.backup.catalogue.entries import read_manifest_digests
 from dwd.features.backup.maintenance import lock_job
 from dwd.features.backup.repository.inventory import files_of
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
@@ -74,7 +74,7 @@ async def test_prune_passes_on_what_the_target_was_not_told(keep: Keep, monkeypa
     keep.files("holds")[0].unlink()
     await keep.done("backup.prune", repo="r")
     await until(lambda: not keep.files("locks"))
-    assert (held, list(await written(keep.parts, "r"))) == (set(), [1, 2])
+    assert (held, list(await read_manifest_digests(keep.parts, "r"))) == (set(), [1, 2])
 
 
 @pytest.mark.parametrize("upkeep", ["backup.prune", "backup.verify"])

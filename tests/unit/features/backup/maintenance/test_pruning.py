@@ -21,7 +21,7 @@ from dwd.base.ids import Stamp
 from dwd.features.backup.capture.archiver import Shipper
 from dwd.features.backup.capture.policy_cursors import policy_cursors
 from dwd.features.backup.catalogue import repo_lock
-from dwd.features.backup.catalogue.entries import written
+from dwd.features.backup.catalogue.entries import read_manifest_digests
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.waiting import until
@@ -59,7 +59,7 @@ async def test_promises_hold_when_a_prune_dies_after_each_change(keep: Keep, mon
         await keep.done("backup.prune", repo="r")
     assert len(seen) >= 10
     assert await keep.restorable() == [stamps[0], *stamps[4:]]
-    assert list(await written(keep.parts, "r")) == [1, 3]
+    assert list(await read_manifest_digests(keep.parts, "r")) == [1, 3]
     assert "unreferenced files: 1 (8 B)" in await keep.done("backup.verify", repo="r", depth="content")
     with pytest.raises(NotFound, match=r"changes after backup .* were pruned"):
         await (await keep.reader()).view_at(stamps[1])
@@ -167,7 +167,7 @@ async def test_last_complete_backup_stays_when_the_newest_lacks_bytes(keep: Keep
     keep.node.node.shelf.held.clear()
     assert "unreadable" in (await keep.node.run("backup.run", policy="p")).error
     await keep.done("backup.prune", repo="r")
-    assert list(await written(keep.parts, "r")) == [2, 3]
+    assert list(await read_manifest_digests(keep.parts, "r")) == [2, 3]
 
 
 async def test_prune_leaves_only_the_newest_end_marker(keep: Keep) -> None:

@@ -21,9 +21,9 @@ from dwd.base.errors import (
     VersionRefused,
 )
 from dwd.base.versions import Lock, LockMode
-from dwd.features.backup.repository.chain import read_chain, retire
+from dwd.features.backup.repository.chain import read_chain, replace_with_stub
 from dwd.features.backup.repository.identities import new_identity, parse_identity
-from dwd.features.backup.repository.inventory import archived, check_file, files_of
+from dwd.features.backup.repository.inventory import check_file, files_of, list_archive_entries
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import open_repository
 from dwd.features.backup.repository.writer import open_writer
@@ -56,7 +56,7 @@ async def write_sample(target, scratch):
     writer = await new_writer(target, scratch, secret=b"k" * 32)
     for cut in (8, 9, 10):
         await back_up(writer, BASE, cut)
-    await retire(writer.repository, 2)
+    await replace_with_stub(writer.repository, 2)
     await ship(writer, 0, 20, [change(15, LATE)])
     await writer.ship_control("all", 1, 30, b"later control")
     await ship(writer, 1, 30, [change(25, BASE[0], removed=True)])
@@ -91,7 +91,7 @@ async def test_format_one_is_read_and_written_when_the_code_has_changed(target, 
 
 
 async def test_every_file_is_needed_when_nothing_was_left_over(repository):
-    needers = [*await Reader(repository).manifests(), *[one async for one in archived(repository)]]
+    needers = [*await Reader(repository).manifests(), *[one async for one in list_archive_entries(repository)]]
     needed = {path for one in needers for path in await files_of(repository, one)}
     assert GOLDEN.keys() ^ needed == {"config/0000000001", "stubs/0000000002"}
 

@@ -11,7 +11,7 @@ import pytest
 from dwd.base.errors import Busy, DwError, SafetyRefused, Unavailable
 from dwd.features.backup.repository.targets import s3
 from dwd.objects.s3client.bucket import HttpBucket
-from dwd.objects.s3client.core.refusals import refusal
+from dwd.objects.s3client.core.refusals import parse_error_response
 from dwd.objects.s3client.core.requests import Signer
 from dwd.objects.s3client.executor import RequestExecutor
 from tests.contract.remote_bucket_contract import code_of
@@ -63,7 +63,9 @@ async def test_second_writer_is_refused_when_the_first_is_paused_for_long(target
 
 
 async def test_lock_stays_until_it_is_stale_when_any_try_may_still_arrive(target, monkeypatch):
-    before_writes(monkeypatch, *(AsyncMock(side_effect=refusal(status, {}, b"").error) for status in (504, 403)))
+    before_writes(
+        monkeypatch, *(AsyncMock(side_effect=parse_error_response(status, {}, b"").error) for status in (504, 403))
+    )
     assert await code_of(target.put("a", [b"0"]), DwError) == "remote.denied"
     assert await code_of(target.put("a", [b"1"]), Busy) == "repository.file_locked"
     monkeypatch.setattr(s3, "STALE_SECONDS", -1)
@@ -80,6 +82,6 @@ async def test_lock_is_released_when_nothing_was_sent(target, monkeypatch, failu
 
 
 async def test_lock_is_released_when_the_write_was_refused(target, monkeypatch):
-    before_writes(monkeypatch, *[AsyncMock(side_effect=refusal(429, {}, b"").error)] * 2)
+    before_writes(monkeypatch, *[AsyncMock(side_effect=parse_error_response(429, {}, b"").error)] * 2)
     assert await code_of(target.put("a", [b"0"]), Busy) == "remote.slow_down"
     assert await target.put("a", [b"1"])

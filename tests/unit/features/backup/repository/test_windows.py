@@ -30,7 +30,7 @@ async def test_packs_are_uploaded_and_checked_side_by_side(writer, monkeypatch) 
     await for_each_concurrent(BLOBS, lambda blob: writer.blobs.put(blob, data_of(blob)), at_once=8)
     await writer.blobs.flush()
     checks = InFlight(monkeypatch, BlobWriter, "is_usable", after=6, expected=10)
-    assert not await BlobWriter(writer.repository, refresh=True).lacking(BLOBS)
+    assert not await BlobWriter(writer.repository, refresh=True).find_missing(BLOBS)
     assert (uploads.peak, uploads.calls, checks.peak) == (3, len(BLOBS), 10)
 
 
@@ -51,4 +51,4 @@ async def test_flush_takes_a_pack_over_when_its_upload_fails_or_is_cancelled(wri
             assert not await blobs.lacking([b"a"])
             assert not second.done()
         first.cancel()
-    assert not await BlobWriter(writer.repository, refresh=True).lacking([b"a"])
+    assert not await BlobWriter(writer.repository, refresh=True).find_missing([b"a"])

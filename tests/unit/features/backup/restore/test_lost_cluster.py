@@ -135,10 +135,14 @@ async def test_everything_comes_back_and_what_reaches_out_waits_for_the_take_ove
     assert (topology.setting("audit.objects@bucket/photos"), topology.setting("survival.goal")) == ("writes", "")
     assert new.meta.view.documents("photos")["new-kind"] == b"x"
     assert (await ledger.read()).tunings == {TUNING.rule: TUNING}
-    assert register(new).grants.known() == {grant.name: replace(grant, bucket_created=row.created)}
+    assert register(new).grants.read_cached() == {grant.name: replace(grant, bucket_created=row.created)}
     assert all(words in tasks for words in ("take-over origin", "SIEM sink (1)", "survival.goal was zone", "anchor"))
     sinks = SinkStore(new.meta, CLOCK, new.parts.ring)
-    assert (await channels(new).all(), await sinks.all(), schedules(new.parts).known(new.meta.view)) == ((), [], ())
+    assert (await channels(new).all(), await sinks.all(), schedules(new.parts).read_local(new.meta.view)) == (
+        (),
+        [],
+        (),
+    )
     assert "alert channel (1)" in next(progress.status_lines(new.parts))
 
     ended = await new.node.run("backup.take_over", repo=ORIGIN)
@@ -211,7 +215,7 @@ async def test_take_over_says_and_records_where_the_old_archive_ends(site: Site,
     assert f"policy all in vault ends at {time_of(Stamp(end))}" in ended.result, ended.error
     next((tmp_path / "vault" / folder).glob("0*/*")).unlink()
     scan = RepoScan(await open_named(new.parts, "vault"))
-    await scan.take({}, await repo_lock.archive_stamps(new.parts, "vault"))
+    await scan.scan_all({}, await repo_lock.archive_stamps(new.parts, "vault"))
     assert "the archive after b1" in "".join(scan.findings.values())
 
 
@@ -236,7 +240,7 @@ async def test_last_segment_is_missed_when_it_was_lost_with_the_cluster(
     assert ["HAS LOST" in one.result for one in (restore, take_over)] == [is_lost] * 2
     assert "outdated copy" in restore.result
     scan = RepoScan(await open_named(new.parts, "vault"))
-    await scan.take({})
+    await scan.scan_all({})
     assert (bool(scan.findings), len(list((tmp_path / "vault").glob("reached/*/*")))) == (is_lost, 1)
 
 
@@ -347,8 +351,8 @@ async def test_new_cluster_is_not_ready_until_its_objects_are_in_place(site: Sit
     await founder.work()
     assert "has 9 nodes" in progress.why_not_ready(parts)
     assert list(progress.status_lines(parts)) == [f"restore: {progress.why_not_ready(parts)}"]
-    (pending,) = progress.pendings(parts).known(fresh.meta.view)
-    await progress.pendings(parts).put(ORIGIN, replace(pending.value, begun=True))
+    (pending,) = progress.pending_restores(parts).read_local(fresh.meta.view)
+    await progress.pending_restores(parts).put(ORIGIN, replace(pending.value, begun=True))
     await fresh.restore(bucket="photos", to_bucket="beside")
     assert "`dwctl restore origin --at latest`" in progress.why_not_ready(parts)
 

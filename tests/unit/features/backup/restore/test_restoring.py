@@ -14,7 +14,7 @@ from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, SafetyR
 from dwd.base.ids import Stamp
 from dwd.base.policy import Policy
 from dwd.base.units import MIB, format_bytes
-from dwd.base.versions import NULL_VERSION, displaced_name
+from dwd.base.versions import NULL_VERSION, conflict_version_id
 from dwd.features.backup.control import save_control
 from dwd.features.backup.core.saved import SavedVersion, Scope, VersionName
 from dwd.features.backup.restore.core.items import Chooser
@@ -281,10 +281,10 @@ def test_latest_version_goes_by_time_and_is_never_a_conflict_record(versions: st
         SavedVersion(
             name=VersionName(bucket="b", key="k", version=name), content=Content(size=0, etag="", modified=Stamp(at))
         )
-        for name, at in ((NULL_VERSION, 20), (10, 10), (displaced_name(30), 30))
+        for name, at in ((NULL_VERSION, 20), (10, 10), (conflict_version_id(30), 30))
     )
     items = [*(item for one in saved for item in chooser.take(one)), *chooser.finish()]
-    assert [(item.slot.key, item.content.modified, item.left_out) for item in items] == wanted
+    assert [(item.slot.key, item.content.modified, item.is_conflict_record) for item in items] == wanted
 
 
 @pytest.mark.slow

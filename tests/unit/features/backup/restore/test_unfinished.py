@@ -29,7 +29,7 @@ from dwd.features.backup.maintenance.registry import remove_repo
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.restore.instant import InstantRestores
 from dwd.features.backup.restore.job import RestoreKind
-from dwd.features.backup.restore.progress import Pending, pendings, status_lines
+from dwd.features.backup.restore.progress import Pending, pending_restores, status_lines
 from dwd.features.backup.restore.sources import Sources
 from dwd.features.backup.startup import LazyRestores
 from dwd.meta.core.control.commands import BeginDeleteBucket, FinishDeleteBucket, SetBucketDocument
@@ -155,9 +155,12 @@ async def test_gateway_worker_leaves_only_deletions_to_the_daemon_when_a_restore
     await site.put("k", b"1", headers=HELD)
     await site.back_up()
     triage, head = Triage(fresh.meta.view, Mock(sound={CONTROL_GROUP})), parse_head("GET", "/photos/k", {}, ())
-    assert triage.is_plain(head, Operation.DELETE_OBJECT)
+    assert triage.can_handle_locally(head, Operation.DELETE_OBJECT)
     await fail_restore(fresh)
-    assert [triage.is_plain(head, one) for one in (Operation.DELETE_OBJECT, Operation.GET_OBJECT)] == [False, True]
+    assert [triage.can_handle_locally(head, one) for one in (Operation.DELETE_OBJECT, Operation.GET_OBJECT)] == [
+        False,
+        True,
+    ]
 
 
 async def test_status_names_a_failed_restore_until_it_is_given_up(site: Site, fresh: Site) -> None:
@@ -277,7 +280,7 @@ async def test_restore_is_given_up_when_its_backup_cannot_be_read(
     await site.put("k", b"1", headers=HELD)
     await site.back_up()
     if pending:
-        await pendings(fresh.parts).put("vault", Pending(nodes=1, command="", begun=True))
+        await pending_restores(fresh.parts).put("vault", Pending(nodes=1, command="", begun=True))
     else:
         await fail_restore(fresh)
     (tmp_path / "vault").rename(tmp_path / "away")

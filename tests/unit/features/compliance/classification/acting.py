@@ -68,7 +68,7 @@ async def label(
 
 
 async def hold(node: ObjectNode, name: str) -> None:
-    await Classifier(node.context).place("", Hold(name="case", data_class=DataClass(name), everywhere=True))
+    await Classifier(node.context).place_hold("", Hold(name="case", data_class=DataClass(name), everywhere=True))
 
 
 async def retain(node: ObjectNode, name: str, seconds: int = 86_400, *, shorten: bool = False) -> None:

@@ -28,17 +28,19 @@ SCOPE = Scope(framework=Framework.SOC2, bucket="bkt")
 async def test_self_tests_of_writes_pass_only_while_the_screen_refuses(node: ObjectNode) -> None:
     checks = ClassChecks(view=node.meta.view, objects=node.context)
     await label(node, "internal", "in/")
-    for attempt in (checks.classification, checks.card_numbers):
+    for attempt in (checks.verify_classification, checks.verify_card_detection):
         with pytest.raises(NotRefused):
             await attempt(SCOPE)
     await setting(node, "compliance.soc2")
     await setting(node, "compliance.pci")
-    assert all(["rejected" in await attempt(SCOPE) for attempt in (checks.classification, checks.card_numbers)])
+    assert all(
+        ["rejected" in await attempt(SCOPE) for attempt in (checks.verify_classification, checks.verify_card_detection)]
+    )
     assert await keys(node) == []
 
     await label(node, "pci")
-    assert "every key has a class" in await checks.classification(SCOPE)
-    found = await checks.outside_pci(SCOPE)
+    assert "every key has a class" in await checks.verify_classification(SCOPE)
+    found = await checks.probe_non_pci(SCOPE)
     assert found is not None
     assert found.state is State.NOT_APPLICABLE
 
@@ -47,15 +49,15 @@ async def test_retention_applies_once_a_class_keeps_something(
     node: ObjectNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     checks = ClassChecks(view=node.meta.view, objects=node.context)
-    assert await checks.keeping(SCOPE) is not None
+    assert await checks.probe_retention(SCOPE) is not None
     await label(node, "phi", tag=("kind", "chart"))
     await hold(node, "phi")
-    assert await checks.keeping(SCOPE) is None
-    assert "rejected" in await checks.retention(SCOPE)
-    assert "rejected" in await checks.disposal(SCOPE)
+    assert await checks.probe_retention(SCOPE) is None
+    assert "rejected" in await checks.verify_retention(SCOPE)
+    assert "rejected" in await checks.verify_disposal(SCOPE)
     monkeypatch.setattr("dwd.features.compliance.enforcement.checks.classes.require_deletable", lambda *_: None)
     with pytest.raises(NotRefused):
-        await checks.retention(SCOPE)
+        await checks.verify_retention(SCOPE)
 
 
 async def test_old_keys_are_found_and_old_access_keys_refused_under_iso_27001(node: ObjectNode) -> None:
@@ -74,11 +76,11 @@ async def test_old_keys_are_found_and_old_access_keys_refused_under_iso_27001(no
     for door in (Interface.S3, Interface.POSTGRES):
         with refused(KEY_TOO_OLD):
             ages.check(replace(request, door=door))
-    assert "rejected" in await checks.key_age(SCOPE)
+    assert "rejected" in await checks.verify_key_age(SCOPE)
     job = Job(JobPlan(steps=(), lines=()), {})
     job.node = node
     await note_rotation(job, clock)
-    found = await checks.old_keys(SCOPE)
+    found = await checks.probe_key_age(SCOPE)
     assert found is not None
     assert "access key OLD" in found.why
     clock.set_unix_ms(CLOCK.unix_ms() + 364 * DAY_MS)
@@ -88,8 +90,8 @@ async def test_old_keys_are_found_and_old_access_keys_refused_under_iso_27001(no
 async def test_self_test_of_algorithms_notices_a_weak_suite(node: ObjectNode, monkeypatch: pytest.MonkeyPatch) -> None:
     ages = KeyAges(node.meta, CLOCK, lambda: Life(begins_unix_ms=0, ends_unix_ms=0))
     checks = CryptoChecks(ages=ages, cluster=CLUSTER, clock=CLOCK, signature_v2=False, elsewhere=lambda _: None)
-    assert "rejected" in await checks.algorithms(SCOPE)
-    assert await replace(checks, signature_v2=True).weak_signatures(SCOPE) is not None
+    assert "rejected" in await checks.verify_algorithms(SCOPE)
+    assert await replace(checks, signature_v2=True).probe_signatures(SCOPE) is not None
     monkeypatch.setattr("dwd.net.http.tls.TLS_SUITES", "ECDHE")
     with pytest.raises(NotRefused):
-        await checks.algorithms(SCOPE)
+        await checks.verify_algorithms(SCOPE)

@@ -21,7 +21,7 @@ from dwd.base.versions import Versioning
 from dwd.blocks.healing.bundle_worker import BundleRewriter
 from dwd.blocks.placement.topology import DeviceHealth
 from dwd.features.compliance.classification.disposal.certificates import Certificates, Statement
-from dwd.features.compliance.classification.disposal.job import STEPS, DisposalKind, restores_meanwhile
+from dwd.features.compliance.classification.disposal.job import STEPS, DisposalKind, find_concurrent_restores
 from dwd.meta.catalogue import ClientCatalogue
 from dwd.meta.core.shard.bundles.commands import BundleRow, NextDueBundle
 from dwd.meta.core.shard.queries import FROM_THE_START, GetObject
@@ -418,4 +418,4 @@ async def test_earlier_restore_counts_only_when_it_overwrote_during_the_disposal
     restore = await start_restore(node, overwrite="yes")
     _, listing = Disposing(node).kind._read({"bucket": "bkt", "reason": "done"})
     for began, named in ((0, [job_name(restore)]), (2**63 - 1, [])):
-        assert [one async for one in restores_meanwhile(listing, JobId(restore + 1), Stamp(began))] == named
+        assert [one async for one in find_concurrent_restores(listing, JobId(restore + 1), Stamp(began))] == named

@@ -8,8 +8,8 @@ from dwd.base.ids import stamp_of
 from dwd.features.backup.catalogue.entries import Policy, Repo, Run, policies, repos, runs
 from dwd.features.backup.core.retention import Retention
 from dwd.features.backup.core.saved import Scope
-from dwd.features.compliance.classification.disposal.backups import backups_holding
-from dwd.meta.records import numbered
+from dwd.features.compliance.classification.disposal.backups import describe_backup_copies
+from dwd.meta.records import zero_padded_name
 from tests.support.fakes.dr_node import dr_node
 
 
@@ -23,8 +23,8 @@ async def test_backups_since_the_write_are_named_with_their_retention(tmp_path: 
         await policies(dr).put("other", Policy(repo="vault", scope=Scope(bucket="other")))
         for number in (1, 2, 3):
             run = Run(backup=number, digest=b"", policy="nightly", cut=stamp_of(number * 1_000))
-            await runs(dr, "vault").put(numbered(number), run)
-        empty, vault = await backups_holding(dr, Scope(bucket="bkt", prefix="old/"), stamp_of(1_500))
+            await runs(dr, "vault").put(zero_padded_name(number), run)
+        empty, vault = await describe_backup_copies(dr, Scope(bucket="bkt", prefix="old/"), stamp_of(1_500))
     assert empty.endswith("No backup policy limits how long it is kept.")
     assert "until a prune removes its backups from 2 to 3 (as of 1970-01-01" in vault
     assert vault.endswith(

@@ -101,7 +101,7 @@ async def test_label_is_lowered_only_when_that_is_said(node: ObjectNode) -> None
     await label(node, "internal")
     await label(node, "phi")
     await label(node, "pci")
-    assert node.meta.view.classification("bkt").possible() == {DataClass.PHI, DataClass.PCI}
+    assert node.meta.view.classification("bkt").possible_classes() == {DataClass.PHI, DataClass.PCI}
     with refused("classification.lowering"):
         await label(node, "confidential")
     await label(node, "confidential", lower=True)

@@ -42,7 +42,7 @@ async def make_again(node: ObjectNode) -> None:
 
 async def test_bucket_that_is_made_again_has_its_classes_and_holds(node: ObjectNode) -> None:
     await label(node, "phi")
-    await Classifier(node.context).place("bkt", Hold(name="own", data_class=PHI))
+    await Classifier(node.context).place_hold("bkt", Hold(name="own", data_class=PHI))
     before = node.meta.view.classification("bkt")
     await make_again(node)
     assert node.meta.view.classification("bkt") == before
@@ -57,16 +57,16 @@ async def test_hold_and_retention_for_all_buckets_outlive_the_last_of_their_clas
     await retain(node, "phi")
     await node.service.delete_bucket(OWNER, "bkt", deadline=soon())
     later = await classified(node, "later")
-    assert (later.hold_on(frozenset({PHI})).name, later.seconds_of(PHI)) == ("case", DAY)
+    assert (later.hold_on(frozenset({PHI})).name, later.retention_seconds(PHI)) == ("case", DAY)
     await Classifier(node.context).release("case")
     for bucket in ("bkt", "later"):
         await Classifier(node.context).label(bucket, Selector(), None, lower=True)
-    assert await Classifier(node.context).classified() == {}
+    assert await Classifier(node.context).read_classifications() == {}
     last = await classified(node, "last")
-    assert (last.holds, last.seconds_of(PHI)) == ((), DAY)
+    assert (last.holds, last.retention_seconds(PHI)) == ((), DAY)
     await Classifier(node.context).label("last", Selector(), None, lower=True)
     await retain(node, "phi", 0, shorten=True)
-    assert await Classifier(node.context).for_all_buckets() == UNCLASSIFIED
+    assert await Classifier(node.context).read_cluster_rules() == UNCLASSIFIED
 
 
 async def test_restored_document_ends_nothing_and_gains_what_came_since(node: ObjectNode) -> None:
@@ -79,7 +79,7 @@ async def test_restored_document_ends_nothing_and_gains_what_came_since(node: Ob
         command = SetBucketDocument(bucket=bucket, kind=CLASSIFICATION, document=saved, fenced=True)
         await node.meta.control(command, deadline=soon())
         found = node.meta.view.classification(bucket)
-        assert (len(found.holds), found.seconds_of(PHI)) == (1, DAY)
+        assert (len(found.holds), found.retention_seconds(PHI)) == (1, DAY)
         assert node.meta.view.bucket(bucket).object_lock
     assert [one.prefix for one in node.meta.view.classification("bkt").labels] == ["", "old/"]
 
@@ -115,14 +115,14 @@ async def test_what_version_18_kept_comes_over_whole(tmp_path: Path) -> None:
         await retain(node, "phi")
         await Classifier(node.context).retain("brief", Retention(data_class=PHI, seconds=60), shorten=True)
         await setting(node, "compliance.soc2@bucket/bkt")
-        before = await Classifier(node.context).classified()
+        before = await Classifier(node.context).read_classifications()
         assert not node.meta.view.has_records("classes")
         await node.meta.set_version(CONTROL_GROUP, RECORDS_VERSION, deadline=soon())
         await make_again(node)
-        assert await Classifier(node.context).classified() == before
+        assert await Classifier(node.context).read_classifications() == before
         assert node.meta.view.topology().setting("compliance.soc2@bucket/bkt") == "on"
         await Classifier(node.context).retain("bkt", Retention(data_class=PHI, seconds=1), shorten=True)
         assert await classified(node, "later") == before["bkt"]
         assert node.meta.view.classification("brief") == before["brief"]
         await Classifier(node.context).release("case")
-        assert not any(one.holds for one in (await Classifier(node.context).classified()).values())
+        assert not any(one.holds for one in (await Classifier(node.context).read_classifications()).values())

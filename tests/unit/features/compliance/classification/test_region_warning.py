@@ -34,4 +34,4 @@ async def test_hold_warns_of_a_cut_off_region_and_reaches_a_paused_one(eu: Site,
     assert "can still be deleted in us" in warning
     net.heal(eu, us)
     await asyncio.sleep(SETTLE_SECONDS)
-    assert (await Classifier(us.context).classified(BUCKET))[BUCKET].holds
+    assert (await Classifier(us.context).read_classifications(BUCKET))[BUCKET].holds

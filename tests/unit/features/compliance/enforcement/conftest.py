@@ -114,7 +114,7 @@ class Clinic:
         await self.meta.control(SetSetting(name=key, value=value), deadline=soon())
 
     async def enable(self, scope: Scope = PHI) -> None:
-        await self.watch.seal()
+        await self.watch.save_baseline()
         await self.set(ENABLED[scope.framework].key(bucket=scope.bucket), "on")
 
     async def grant(self, seconds: int = 0, **fields: Any) -> Grant:

@@ -16,7 +16,7 @@ SWITCH = "compliance.hipaa@bucket/phi"
 
 
 async def tls(assessor: Assessor, scope: Scope = PHI) -> CheckStatus:
-    return next(one for one in await assessor.store.standings(scope) if one.check is CheckId.TLS)
+    return next(one for one in await assessor.store.read_check_statuses(scope) if one.check is CheckId.TLS)
 
 
 async def test_check_is_enforced_only_when_its_self_test_ran_and_was_refused(clinic: Clinic) -> None:
@@ -36,12 +36,12 @@ async def test_check_is_enforced_only_when_its_self_test_ran_and_was_refused(cli
         clinic.clock.advance(RETRY_MS / 1000)
         await rounds.work()
         assert (await tls(assessor)).state is state
-    others = [one for one in await assessor.store.standings(PHI) if one.check is not CheckId.TLS]
+    others = [one for one in await assessor.store.read_check_statuses(PHI) if one.check is not CheckId.TLS]
     assert {one.state for one in others} == {State.NOT_ASSESSED}
-    kept, tests = assessor.store.known(PHI), check.tests
+    kept, tests = assessor.store.find_cached(PHI), check.tests
     clinic.clock.advance(30)
     await rounds.work()
-    assert (assessor.store.known(PHI), check.tests) == (kept, tests)
+    assert (assessor.store.find_cached(PHI), check.tests) == (kept, tests)
     for _ in range(RETEST_MS // OUTAGE_MS):
         clinic.clock.advance(OUTAGE_MS / 1000)
         await rounds.work()
@@ -123,7 +123,7 @@ async def test_framework_that_is_switched_off_by_hand_is_violated_and_not_forgot
     await rounds.work()
     await clinic.set_by_hand(SWITCH, "")
     await rounds.work()
-    assert {one.state for one in await assessor.store.standings(PHI)} == {State.VIOLATED}
+    assert {one.state for one in await assessor.store.read_check_statuses(PHI)} == {State.VIOLATED}
     await clinic.enable()
     await rounds.work()
     assert (await tls(assessor)).state is State.ENFORCED

@@ -19,9 +19,9 @@ from dwd.features.compliance.enforcement.check_store import HISTORY, folder_of
 from dwd.features.compliance.enforcement.core.history import NOBODY_LOOKED, NOT_ENABLED, Entry, Mark
 from dwd.features.compliance.reports.builder import reports
 from dwd.features.compliance.reports.builder.sources import SOURCES
-from dwd.features.compliance.reports.core.forms import sheet_of
+from dwd.features.compliance.reports.core.forms import lay_out_report
 from dwd.features.compliance.reports.core.report import NOTICE, Origin, Period, Report
-from dwd.meta.records import Records, numbered
+from dwd.meta.records import Records, zero_padded_name
 from tests.support.fakes.audit_retention_node import hot_history
 from tests.support.fakes.memory_audit_log import MemoryAuditLog
 from tests.support.features.compliance import BROKEN, Told
@@ -53,7 +53,7 @@ class Past:
     async def edit(self, second: float, state: State | None) -> None:
         """Replaces or removes an entry, as an edit of the database does."""
         at_ms = self.began + round(second * 1000)
-        name = folder_of(PHI) + numbered(at_ms)
+        name = folder_of(PHI) + zero_padded_name(at_ms)
         if state is None:
             assert await self.entries.remove(name)
         else:
@@ -179,7 +179,7 @@ async def test_report_says_so_when_the_audit_log_cannot_be_read(past: Past) -> N
     past.clinic.trail.quorum = False
     report = await past.report()
     assert "not fully compared with the audit log" in report.notice
-    assert report.notice in sheet_of(report, "").summary
+    assert report.notice in lay_out_report(report, "").summary
     assert await past.exceptions() == STORED
 
 

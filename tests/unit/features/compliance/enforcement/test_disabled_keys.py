@@ -39,17 +39,17 @@ async def test_disabling_the_key_of_held_data_is_told_and_can_be_undone(clinic: 
     assert "hold" not in await switch(enabled=False)
     await switch(enabled=True)
     await classifier.label("phi", Selector(prefix="", tag=None), DataClass.PHI, lower=False)
-    await classifier.place("phi", Hold(name="case", data_class=DataClass.PHI))
+    await classifier.place_hold("phi", Hold(name="case", data_class=DataClass.PHI))
 
     assert "hold or retention in phi" in await switch(enabled=False)
     events = (await clinic.meta.read(ListEvents(), deadline=soon())).events
     assert ["phi" in one.text for one in events if one.kind == "protection.key_disabled"] == [True]
-    found = await checks.keeping(PHI)
+    found = await checks.probe_retention(PHI)
     assert found is not None
     assert found.state is State.VIOLATED
 
     await switch(enabled=True)
-    assert await checks.keeping(PHI) is None
+    assert await checks.probe_retention(PHI) is None
     reader = await clinic.objects.open(OWNER, "phi", "a", deadline=soon())
     assert b"".join([chunk async for chunk in reader.chunks()]) == b"chart"
 

@@ -34,11 +34,11 @@ async def test_key_has_one_holder_and_bad_input_changes_nothing(clinic: Clinic) 
             await clinic.grant(0, **wrong)
     with pytest.raises(NotFound):
         await clinic.grant(bucket="missing")
-    assert not access.grants.known()
+    assert not access.grants.read_cached()
     assert (await clinic.grant()).id == (await clinic.grant(60)).id
     clinic.clock.advance(60)
     await access.sweep()
-    assert (list(access.holders.known()), access.grants.known()) == ([key.id], {})
+    assert (list(access.holders.read_cached()), access.grants.read_cached()) == ([key.id], {})
 
 
 async def test_grant_counts_for_nothing_when_forged_or_of_an_earlier_bucket(clinic: Clinic) -> None:
@@ -81,7 +81,7 @@ async def test_reasons_and_reviews_are_kept_without_card_numbers(clinic: Clinic)
     said, access = "card 4111 1111 1111 1111", clinic.access
     opened = await access.break_glass(spec(reason=said), 60)
     await access.review(opened.id, justified=True, note=said, by="auditor")
-    (kept,) = access.emergencies.known().values()
+    (kept,) = access.emergencies.read_cached().values()
     assert kept.review is not None
     assert {kept.reason, kept.review.note, (await clinic.grant(reason=said)).reason} == {"card 411111******1111"}
 
@@ -93,7 +93,7 @@ async def test_only_one_of_two_people_gets_a_key_when_both_ask_at_once(clinic: C
     asked = (clinic.access.assign(key.id, person, None, by="op") for person in ("joe", "jane"))
     answers = await asyncio.gather(*asked, return_exceptions=True)
     assert sum(isinstance(one, Conflict) for one in answers) == 1
-    assert clinic.access.holders.known()[key.id] in answers
+    assert clinic.access.holders.read_cached()[key.id] in answers
 
 
 async def test_review_is_not_overwritten_by_a_review_or_an_end_at_the_same_moment(clinic: Clinic) -> None:
@@ -102,7 +102,7 @@ async def test_review_is_not_overwritten_by_a_review_or_an_end_at_the_same_momen
     reviews = (access.review(opened.id, justified=by == "friend", note="", by=by) for by in ("auditor", "friend"))
     *answers, _ = await asyncio.gather(*reviews, access.close(opened.id), return_exceptions=True)
     assert sum(isinstance(one, Conflict) for one in answers) == 1
-    assert access.emergencies.known()[opened.name] in answers
+    assert access.emergencies.read_cached()[opened.name] in answers
 
 
 async def test_grant_stays_when_it_is_given_again_during_a_sweep(clinic: Clinic, monkeypatch) -> None:
@@ -117,4 +117,4 @@ async def test_grant_stays_when_it_is_given_again_during_a_sweep(clinic: Clinic,
 
     monkeypatch.setattr(clinic.access.grants, "each", each)
     await clinic.access.sweep()
-    assert len(clinic.access.grants.known()) == 1
+    assert len(clinic.access.grants.read_cached()) == 1

@@ -35,7 +35,7 @@ async def test_objects_leave_only_for_a_bucket_that_is_guarded_too(clinic: Clini
     copy, restore = job("bucket.copy", {"from": "phi/a", "to": "lobby"}), {"bucket": "phi", "to_bucket": "lobby"}
     assert await clinic.refused(copy) == CheckId.PURPOSE
     await clinic.grant(person="op")
-    source = by_jane(Effect.WRITE, action="CopyObject", bucket="lobby").part(Effect.READ, "phi", "a")
+    source = by_jane(Effect.WRITE, action="CopyObject", bucket="lobby").create_subrequest(Effect.READ, "phi", "a")
     for request in (
         source,
         copy,

@@ -13,7 +13,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from dwctl.dev.layout import DevFolder
-from dwctl.dev.tls import offer_tls
+from dwctl.dev.tls import ensure_s3_certificate
 from dwd.api.s3.options import GatewayOptions
 from dwd.api.s3.server import S3Server
 from dwd.base.errors import Unavailable
@@ -37,7 +37,7 @@ from dwd.features.drills.core.report import Point, Result
 from dwd.features.runbooks.api.lint import known_verbs
 from dwd.net.http.reloading_tls import ReloadingTls
 from dwd.objects.credentials import ControlCredentials
-from dwd.objects.documents import keep_document
+from dwd.objects.documents import store_document
 from dwd.objects.values import ListRequest
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.unit.features.compliance.enforcement.conftest import OWNER, PHI, Clinic, spec
@@ -48,7 +48,7 @@ known_verbs()  # loads the messages of all services, as a daemon does
 
 @asynccontextmanager
 async def serving(clinic: Clinic, root: Path, *, tls: bool = True, plain_too: bool = True) -> AsyncIterator[None]:
-    offer_tls(folder := DevFolder(root=root))
+    ensure_s3_certificate(folder := DevFolder(root=root))
     context = ReloadingTls("s3", folder.s3_certificate, folder.s3_key).context if tls else None
     pin = hashlib.sha256(ssl.PEM_cert_to_DER_cert(folder.s3_certificate.read_text())).digest
     credentials = ControlCredentials(clinic.meta.view, clinic.meta.freshness, clinic.dr.ring, clinic.canary.keys)
@@ -92,13 +92,24 @@ def checks_of(clinic: Clinic) -> tuple[AccessChecks, DataChecks, AuditChecks]:
 async def test_self_tests_pass_and_fail_with_the_enforcer_and_leave_nothing(clinic: Clinic, tmp_path: Path) -> None:
     await clinic.enable()
     access, data, trail = checks_of(clinic)
-    enforced: list[SelfTest] = [access.anonymous, access.unique_user, access.purpose, access.minimum_necessary]
-    enforced += [access.logoff, data.tls, data.validation, data.encryption, data.egress]
+    enforced: list[SelfTest] = [
+        access.verify_anonymous,
+        access.verify_unique_user,
+        access.verify_purpose,
+        access.verify_minimum_necessary,
+    ]
+    enforced += [
+        access.verify_logoff,
+        data.verify_tls,
+        data.verify_validation,
+        data.verify_encryption,
+        data.verify_egress,
+    ]
     async with serving(clinic, tmp_path):
-        for attempt in (*enforced, access.least_privilege, trail.access):
+        for attempt in (*enforced, access.verify_least_privilege, trail.verify_access):
             assert "was rejected" in await attempt(PHI)
         clinic.middleware.checks, clinic.middleware.demands = [], []
-        for attempt in (*enforced, trail.access):
+        for attempt in (*enforced, trail.verify_access):
             with pytest.raises(NotRefused):
                 await attempt(PHI)
     assert not (await clinic.objects.list(OWNER, ListRequest(bucket="phi"), deadline=soon())).objects
@@ -114,31 +125,32 @@ async def test_listener_that_speaks_one_protocol_is_tested_as_far_as_it_can_be(
     await clinic.enable()
     access, data, _ = checks_of(clinic)
     async with serving(clinic, tmp_path, tls=tls, plain_too=False):
-        assert await data.tls(PHI)
-        assert await access.anonymous(PHI)
+        assert await data.verify_tls(PHI)
+        assert await access.verify_anonymous(PHI)
         with nullcontext() if tls else pytest.raises(Unavailable, match="no TLS"):
-            await access.purpose(PHI)
+            await access.verify_purpose(PHI)
     with pytest.raises(Unavailable, match="cannot reach"):
-        await data.tls(PHI)
+        await data.verify_tls(PHI)
 
 
 async def test_probes_find_what_does_not_hold(clinic: Clinic) -> None:
     access, data, trail = checks_of(clinic)
-    assert [await probe(PHI) for probe in (data.unencrypted, data.outlets, access.reviews, trail.recording)] == [
-        None
-    ] * 4
+    assert [
+        await probe(PHI)
+        for probe in (data.probe_encryption, data.probe_egress, access.probe_reviews, trail.probe_recording)
+    ] == [None] * 4
     await clinic.objects.access.set_public_access_block(OWNER, "phi", None, deadline=soon())
     await clinic.access.break_glass(spec(reason="the patient is in surgery"), 1)
     clinic.clock.advance(1 + REVIEW_MS / 1000)
     clinic.trail.quorum = False
     continuity = ContinuityChecks(dr=clinic.dr, clock=clinic.clock, canary=clinic.canary, safeguards=clinic.safeguards)
     for probe, state, why in (
-        (data.unencrypted, State.VIOLATED, "encryption is off for bucket lobby"),
-        (data.outlets, State.VIOLATED, "phi does not block"),
-        (access.reviews, State.VIOLATED, "by jane was not reviewed"),
-        (trail.recording, State.NOT_ASSESSED, "audit log is unavailable"),
-        (continuity.backed_up, State.VIOLATED, "no backup policy"),
-        (continuity.drilled, State.VIOLATED, "no drill"),
+        (data.probe_encryption, State.VIOLATED, "encryption is off for bucket lobby"),
+        (data.probe_egress, State.VIOLATED, "phi does not block"),
+        (access.probe_reviews, State.VIOLATED, "by jane was not reviewed"),
+        (trail.probe_recording, State.NOT_ASSESSED, "audit log is unavailable"),
+        (continuity.probe_backups, State.VIOLATED, "no backup policy"),
+        (continuity.probe_drills, State.VIOLATED, "no drill"),
     ):
         found = await probe(Scope(framework=PHI.framework))
         assert found is not None
@@ -147,8 +159,8 @@ async def test_probes_find_what_does_not_hold(clinic: Clinic) -> None:
 
 async def test_merge_hook_from_before_the_framework_is_an_open_door(clinic: Clinic) -> None:
     merging = encode_replication(Replication(strategy=Strategy.MERGE, hook="theirs"))
-    await keep_document(clinic.dr.objects, "phi", REPLICATION, merging, deadline=soon())
-    found = await checks_of(clinic)[1].outlets(PHI)
+    await store_document(clinic.dr.objects, "phi", REPLICATION, merging, deadline=soon())
+    found = await checks_of(clinic)[1].probe_egress(PHI)
     assert found is not None
     assert (found.state, "webhook" in found.why) == (State.VIOLATED, True)
 
@@ -159,7 +171,9 @@ async def test_backups_and_drills_hold_while_they_are_verified_passed_and_in_dat
     checks = ContinuityChecks(dr=dr, clock=clinic.clock, canary=clinic.canary, safeguards=clinic.safeguards)
 
     async def lacking() -> str:
-        return " ".join(found.why for found in (await checks.backed_up(scope), await checks.drilled(scope)) if found)
+        return " ".join(
+            found.why for found in (await checks.probe_backups(scope), await checks.probe_drills(scope)) if found
+        )
 
     async def conclude(outcome: Outcome, result: Result) -> None:
         verdict = VerifyResult(outcome=outcome, job=JobId(1), started_unix_ms=now, ended_unix_ms=now, summary="")
@@ -179,6 +193,6 @@ async def test_backups_and_drills_hold_while_they_are_verified_passed_and_in_dat
     assert re.search("did not succeed.*did not pass", await lacking())
     await conclude(Outcome.SUCCESSFUL, Result.PASSED)
     assert not await lacking()
-    assert all([await checks.backups(scope), await checks.drills(scope)])
+    assert all([await checks.verify_backups(scope), await checks.verify_drills(scope)])
     clinic.clock.advance(367 * DAY_SECONDS)
     assert re.search("no backup.*has not run", await lacking())

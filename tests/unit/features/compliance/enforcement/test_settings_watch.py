@@ -35,7 +35,7 @@ async def test_change_by_hand_is_found_and_no_change_by_a_verb(clinic: Clinic) -
     ):
         await clinic.set_by_hand(key, forged)
         await watch.work()
-        await watch.seal()
+        await watch.save_baseline()
         assert f"{key} was edited directly" in watch.drift()
         assert clinic.meta.view.has_records("compliance.drift")
         await clinic.set(key, true)
@@ -44,15 +44,15 @@ async def test_change_by_hand_is_found_and_no_change_by_a_verb(clinic: Clinic) -
         assert not clinic.meta.view.has_records("compliance.drift")
     await Records(KIND, Baseline, meta=clinic.meta, clock=clinic.clock).put("settings", Baseline(version=0, values={}))
     assert BROKEN in watch.drift()
-    await watch.seal()
+    await watch.save_baseline()
     assert not watch.drift()
 
 
 async def test_change_by_hand_is_told_when_other_replicas_mended_it_before_anybody_looked(clinic: Clinic) -> None:
     await clinic.enable()
-    clinic.repairs.found_wrong(CONTROL_GROUP, "table jobs has corrupt rows")
+    clinic.repairs.record_corruption(CONTROL_GROUP, "table jobs has corrupt rows")
     assert not clinic.watch.drift()
-    clinic.repairs.found_wrong(CONTROL_GROUP, "table settings has corrupt rows")
+    clinic.repairs.record_corruption(CONTROL_GROUP, "table settings has corrupt rows")
     await clinic.watch.work()
     assert REPAIRED in clinic.watch.drift()
     assert clinic.meta.view.has_records("compliance.drift")
@@ -92,4 +92,4 @@ async def test_weak_cryptography_of_another_node_violates_the_checks(clinic: Cli
     leader = checks(weak=False)
     for weak in (True, False):
         await clinic.watch_of(NodeId(1), partial(own_violations, checks(weak=weak).ages, signature_v2=weak)).work()
-        assert [bool(await probe(PHI)) for probe in (leader.weak_signatures, leader.old_keys)] == [weak, weak]
+        assert [bool(await probe(PHI)) for probe in (leader.probe_signatures, leader.probe_key_age)] == [weak, weak]

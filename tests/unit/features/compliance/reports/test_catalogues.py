@@ -17,14 +17,14 @@ from dwd.base.formats.evidence_packages import TRAIL
 from dwd.features.audit.recording.core.queries import MATCHED
 from dwd.features.compliance.enforcement.core.catalogue import checks_of
 from dwd.features.compliance.reports.builder.sources import SOURCES
-from dwd.features.compliance.reports.library import library
+from dwd.features.compliance.reports.library import load_control_library
 from tests.support.cli.stage import root
 
 ROOT = Path(__file__).parents[5]
 
 
 def paragraphs(framework: Framework) -> list[str]:
-    return [one.paragraph for one in library().catalogues[framework].controls]
+    return [one.paragraph for one in load_control_library().catalogues[framework].controls]
 
 
 def counted_up(prefix: str, counts: dict[object, int]) -> list[str]:
@@ -37,7 +37,7 @@ def source(path: str) -> str:
 
 
 def test_iso_has_all_93_controls_and_maps_all_114_of_2013() -> None:
-    controls = library().catalogues[Framework.ISO27001].controls
+    controls = load_control_library().catalogues[Framework.ISO27001].controls
     assert paragraphs(Framework.ISO27001) == counted_up("A.", {5: 37, 6: 8, 7: 14, 8: 34})
     older = {name for one in controls for name in one.also}
     by_clause = Counter(int(name.split(".")[1]) for name in older)
@@ -57,7 +57,7 @@ def test_pci_has_every_section_of_the_twelve_requirements() -> None:
 
 
 def test_hipaa_has_every_standard_and_specification_with_its_nist_controls() -> None:
-    controls = library().catalogues[Framework.HIPAA].controls
+    controls = load_control_library().catalogues[Framework.HIPAA].controls
     kinds = Counter((one.paragraph[4:7], one.kind) for one in controls)
     assert {part: [kinds[part, kind] for kind in ("standard", "required", "addressable")] for part, _ in kinds} == {
         "308": [9, 10, 11],
@@ -72,17 +72,17 @@ def test_hipaa_has_every_standard_and_specification_with_its_nist_controls() -> 
 
 @pytest.mark.parametrize("framework", Framework)
 def test_controls_name_exactly_the_checks_that_the_framework_runs(framework: Framework) -> None:
-    controls = library().catalogues[framework].controls
+    controls = load_control_library().catalogues[framework].controls
     assert {check for one in controls for check in one.checks} == set(checks_of(framework))
     for one in controls:
         assert bool(one.checks) == bool(one.yours), f"{one.paragraph} must say which part is left to the user"
         assert not (one.checks and one.offered)
-        assert set(one.evidence) <= library().evidence.keys()
+        assert set(one.evidence) <= load_control_library().evidence.keys()
 
 
 @pytest.mark.parametrize("check", CheckId)
 def test_modules_and_tests_of_a_check_exist(check: CheckId) -> None:
-    found = library().checks[check]
+    found = load_control_library().checks[check]
     assert found.modules
     assert found.tests
     for module in found.modules:
@@ -92,14 +92,16 @@ def test_modules_and_tests_of_a_check_exist(check: CheckId) -> None:
 
 
 def test_every_evidence_has_a_source_or_a_query_of_the_trail() -> None:
-    evidence = library().evidence
+    evidence = load_control_library().evidence
     assert {name for name, one in evidence.items() if not one.query} == SOURCES.keys()
     for one in (one for one in evidence.values() if one.query):
         assert one.path == TRAIL
         assert one.query.keys() <= set(MATCHED)
         assert one.query.get("kind", Kind.READ) in list(Kind)
         assert one.query.get("outcome", Outcome.OK) in list(Outcome)
-    named = {name for whole in library().catalogues.values() for one in whole.controls for name in one.evidence}
+    named = {
+        name for whole in load_control_library().catalogues.values() for one in whole.controls for name in one.evidence
+    }
     assert named == evidence.keys()
 
 
@@ -107,12 +109,12 @@ def test_actions_that_evidence_asks_for_are_recorded() -> None:
     recording = source("dwd/features/intrusion/detection_log.py") + source(
         "dwd/features/compliance/enforcement/assessor.py"
     )
-    actions = {one.query["action"] for one in library().evidence.values() if "action" in one.query}
+    actions = {one.query["action"] for one in load_control_library().evidence.values() if "action" in one.query}
     assert {action for action in actions if f'"{action}"' not in recording} == set()
 
 
 def test_every_command_that_a_catalogue_names_exists() -> None:
-    offers = " ".join(one.offered for whole in library().catalogues.values() for one in whole.controls)
-    for line in (*re.findall(r"`([^`]+)`", offers), *(one.command for one in library().evidence.values())):
+    offers = " ".join(one.offered for whole in load_control_library().catalogues.values() for one in whole.controls)
+    for line in (*re.findall(r"`([^`]+)`", offers), *(one.command for one in load_control_library().evidence.values())):
         words = shlex.split(line)[1:]
         assert " ".join(tree.find(root(), words).path) == " ".join(words).partition(" --")[0]

@@ -16,13 +16,13 @@ from dwd.base.documents import as_document
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.compliance import CheckId, Framework, Scope, State
 from dwd.base.json_form import to_json
-from dwd.base.reports.bodies import body_of
+from dwd.base.reports.bodies import render_report_body
 from dwd.base.units import DAY_MS
 from dwd.features.compliance.enforcement.core.history import CheckStatus, StatePeriod
 from dwd.features.compliance.reports.core import assessment
-from dwd.features.compliance.reports.core.forms import sheet_of
+from dwd.features.compliance.reports.core.forms import lay_out_report
 from dwd.features.compliance.reports.core.report import NOTICE, ControlResult, Period, Report, period_of
-from dwd.features.compliance.reports.library import library
+from dwd.features.compliance.reports.library import load_control_library
 from dwd.pb.admin.v1 import attestation_pb2
 from tests.support.features.evidence import PERIOD, START, days, made
 
@@ -34,12 +34,12 @@ def control(report: Report, paragraph: str) -> ControlResult:
 
 
 def row(report: Report, paragraph: str) -> tuple[str, ...]:
-    return next(one for section in sheet_of(report, "").sections for one in section.rows if one[0] == paragraph)
+    return next(one for section in lay_out_report(report, "").sections for one in section.rows if one[0] == paragraph)
 
 
 def test_control_without_checks_is_never_enforced() -> None:
     report = made({})
-    assert sheet_of(report, "").verdict == "no exceptions"
+    assert lay_out_report(report, "").verdict == "no exceptions"
     assert row(report, "CC6.1")[2] == "enforced"
     assert "Your responsibility: Protect" in row(report, "CC6.1")[3]
     assert row(report, "CC1.1")[2] == "not assessed, yours"
@@ -61,7 +61,7 @@ def test_type_two_goes_by_the_whole_period_and_counts_violations_that_overlap_on
     assert asdict(found.course) == {"state": State.VIOLATED, "enforced_share": 0.95, "violations": 2}
     assert row(report, "CC6.1")[2] == "violated"
     assert "enforced for 95% of the time, violated 2 times" in row(report, "CC6.1")[3]
-    exceptions = next(one for one in sheet_of(report, "").sections if one.title == "Exceptions")
+    exceptions = next(one for one in lay_out_report(report, "").sections if one.title == "Exceptions")
     assert [(one[0], one[3]) for one in exceptions.rows] == [("violated", why) for why in ("open", "wide", "wide")]
 
 
@@ -80,8 +80,8 @@ def test_period_with_a_gap_says_so_and_is_not_enforced(spans: list[StatePeriod])
     assert len(report.gaps) == 1
     assert row(report, "CC6.1")[2] == "not assessed"
     assert not re.search("throughout|100%", row(report, "CC6.1")[3])
-    assert sheet_of(report, "").verdict == "assessed in part"
-    assert b"<h2>Gaps</h2>" in body_of(report, sheet_of(report, ""), "html", "")
+    assert lay_out_report(report, "").verdict == "assessed in part"
+    assert b"<h2>Gaps</h2>" in render_report_body(report, lay_out_report(report, ""), "html", "")
 
 
 def test_violation_that_is_older_than_the_period_keeps_its_beginning() -> None:
@@ -100,13 +100,15 @@ def test_long_list_of_exceptions_keeps_the_violations_and_says_how_many_it_leave
     report = made({CheckId.TLS: [days(0, 1, State.VIOLATED, "plain"), *doubts]})
     (check,) = (one for one in report.assessment.checks if one.check is CheckId.TLS)
     assert (check.exceptions[0].why, len(check.exceptions), check.exceptions_omitted) == ("plain", 100, 99)
-    assert b"99 more are omitted" in body_of(report, sheet_of(report, ""), "html", "")
+    assert b"99 more are omitted" in render_report_body(report, lay_out_report(report, ""), "html", "")
 
 
 @given(st.lists(st.lists(st.sampled_from([*State, None]), min_size=10, max_size=10), min_size=1, max_size=3))
 def test_course_agrees_with_judging_each_moment_by_itself(checks: list[list[State | None]]) -> None:
     lines = [[days(10 * n, 10 * n + 10, state) for n, state in enumerate(line) if state] for line in checks]
-    course = assessment.period_result([span for line in lines for span in assessment.covering(line, PERIOD)], PERIOD)
+    course = assessment.period_result(
+        [span for line in lines for span in assessment.clip_and_fill_gaps(line, PERIOD)], PERIOD
+    )
     rank = list(State).index
     moments = [max((state or State.NOT_ASSESSED for state in at), key=rank) for at in zip(*checks, strict=True)]
     assert course.state is max(moments, key=rank)
@@ -124,8 +126,8 @@ def test_period_ends_at_the_present_and_is_never_empty() -> None:
 @pytest.mark.parametrize("framework", Framework)
 def test_html_has_every_control_and_the_notice_and_no_markup_of_names(framework: Framework) -> None:
     report = made({CheckId.TLS: [days(0, 100, State.VIOLATED, MARKUP)]}, framework, text=MARKUP)
-    page = body_of(report, sheet_of(report, ""), "html", "").decode()
-    assert all(f">{one.paragraph}<" in page for one in library().catalogues[framework].controls)
+    page = render_report_body(report, lay_out_report(report, ""), "html", "").decode()
+    assert all(f">{one.paragraph}<" in page for one in load_control_library().catalogues[framework].controls)
     assert NOTICE in page
     assert "were compared with the audit log, except" in page
     assert not re.search("<img|<script|\u202e|\x1b", page)
@@ -134,7 +136,7 @@ def test_html_has_every_control_and_the_notice_and_no_markup_of_names(framework:
 
 def test_pdf_shows_markup_as_text_and_the_notice_on_every_page() -> None:
     report = made({CheckId.TLS: [days(0, 100, State.VIOLATED, MARKUP * 60)]}, text=MARKUP)
-    content = body_of(report, sheet_of(report, ""), "pdf", "")
+    content = render_report_body(report, lay_out_report(report, ""), "pdf", "")
     pages = [page.extract_text() for page in PdfReader(BytesIO(content), strict=True).pages]
     assert len(pages) > 3
     assert all("not an attestation" in page for page in pages)

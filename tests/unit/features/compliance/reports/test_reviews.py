@@ -211,7 +211,7 @@ async def test_list_tells_what_buckets_allow_whom(desk: Desk) -> None:
     role, purpose = GrantRole.READER, Purpose.TREATMENT
     spec = Grant(id="", bucket="charts", bucket_created=0, person="dr.ann", role=role, purpose=purpose)
     await desk.access.grant(spec, 0)
-    rights = {one.holder: one.rights for one in await desk.reviews.holders.with_rights()}
+    rights = {one.holder: one.rights for one in await desk.reviews.holders.list_all_access()}
     assert rights["user/root"] == ("admin of all buckets", "owns charts")
     assert rights["user/alice"] == (
         "charts: s3:PutObject via bucket policy",
@@ -227,7 +227,7 @@ async def test_list_names_the_buckets_in_which_object_acls_give_access(desk: Des
         await desk.do(CreateBucket(name=bucket, owner="alice", profile="auto"))
         for kind in kinds:
             await desk.meta.set_bucket_document(bucket, kind, REMOVED, fenced=False, deadline=soon())
-    rights = {one.holder: one.rights for one in await desk.reviews.holders.with_rights()}
+    rights = {one.holder: one.rights for one in await desk.reviews.holders.list_all_access()}
     assert rights["everyone"] == ("not reviewed: object ACLs may make objects public in open",)
     assert rights["user/alice"][0] == "not reviewed: object ACLs may give other users access in shared"
 
@@ -237,7 +237,7 @@ async def test_list_tells_the_buckets_to_which_an_operator_is_confined(desk: Des
     kept = Records(scopes.KIND, scopes.Scope, meta=desk.meta, clock=desk.clock)
     await kept.put(f"tom/{key.hex()}", scopes.Scope(buckets=("charts", "team-*")))
     await desk.do(AddOperator(name="tom", role=Role.OPERATOR, key=key, expires_unix_ms=0, added_by="x"))
-    rights = {one.holder: one.rights for one in await desk.reviews.holders.with_rights()}
+    rights = {one.holder: one.rights for one in await desk.reviews.holders.list_all_access()}
     assert rights["operator/tom"] == ("role operator", "restricted to charts", "restricted to team-*")
 
 

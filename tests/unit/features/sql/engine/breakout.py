@@ -62,14 +62,14 @@ def passed_by_duckdb(home: Path) -> list[str]:
     """No sandbox helps here, so that DuckDB's own refusals are what is tried."""
     os.chdir(home / "worker")
     with database.connect(NO_FILES, SPILLS) as connection:
-        database.lock(connection, SPILLS, Limits(threads=1))
+        database.apply_limits_and_lock(connection, SPILLS, Limits(threads=1))
         return [text for text in STATEMENTS if works(lambda text=text: connection.execute(text).fetchall())]
 
 
 def spill() -> None:
     """DuckDB has to work in each sandbox, also where it sees files such as /proc/self/cgroup and may not open them."""
     connection = database.connect(NO_FILES, SPILLS)
-    database.lock(connection, SPILLS, Limits(memory_bytes=16 * MIB))
+    database.apply_limits_and_lock(connection, SPILLS, Limits(memory_bytes=16 * MIB))
     connection.execute("create table t as select range from range(2000000)")
     max(Path().glob("*.tmp")).read_bytes()
 
@@ -79,9 +79,9 @@ def passed_by_the_kernel(home: Path, report: int, *, namespaces: bool) -> dict[s
     os.dup2(listener.fileno(), INHERITED)
     address, parent = listener.getsockname(), os.getppid()
     listener.close()
-    has = {"no-network"} if namespaces and sandbox.leave_network() else set()
+    has = {"no-network"} if namespaces and sandbox.isolate_network() else set()
     has |= sandbox.enter(home / "worker", [report], low_priority=False)
-    sandbox.limit(Limits())
+    sandbox.set_resource_limits(Limits())
     attempts: dict[str, Callable[[], object]] = {
         "descriptor": lambda: os.fstat(INHERITED),
         "read": (home / "secret").read_bytes,
@@ -120,7 +120,7 @@ def in_child(*, unprivileged: bool, work: Callable[[Path, int], object]) -> None
 
 if __name__ == "__main__":
     with database.connect(NO_FILES, SPILLS) as rehearsal:  # it imports what DuckDB needs, as the template does
-        database.lock(rehearsal, SPILLS, Limits(threads=1))
+        database.apply_limits_and_lock(rehearsal, SPILLS, Limits(threads=1))
     in_child(unprivileged=False, work=lambda home, _: passed_by_duckdb(home))
     in_child(unprivileged=False, work=lambda home, report: passed_by_the_kernel(home, report, namespaces=True))
     in_child(unprivileged=True, work=lambda home, report: passed_by_the_kernel(home, report, namespaces=True))

@@ -25,7 +25,7 @@ def fail(error: DwError) -> NoReturn:
 def test_spilled_rows_are_not_on_the_disk_in_plaintext(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     with database.connect(FoundFiles(lambda *_: b"", fail), spills := Spills(fail)) as connection:
-        database.lock(connection, spills, Limits(memory_bytes=16 * MIB, threads=1))
+        database.apply_limits_and_lock(connection, spills, Limits(memory_bytes=16 * MIB, threads=1))
         connection.execute("create table t as select repeat('diagnosis', 20) || range as a from range(100000)")
         files = [path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()]
         assert {b"diagnosis" in one for one in files} == {False}
@@ -35,7 +35,7 @@ def test_spilled_rows_are_not_on_the_disk_in_plaintext(tmp_path: Path, monkeypat
 def test_values_that_are_larger_than_a_block_are_spilled(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     with database.connect(FoundFiles(lambda *_: b"", fail), spills := Spills(fail)) as connection:
-        database.lock(connection, spills, Limits(memory_bytes=16 * MIB, threads=1))
+        database.apply_limits_and_lock(connection, spills, Limits(memory_bytes=16 * MIB, threads=1))
         for number in range(16):
             connection.execute(f"create table t{number} as select repeat('x', 1000000) as a")
         assert list(tmp_path.glob("*.block"))
@@ -47,7 +47,7 @@ def test_file_takes_any_range_within_the_limit_and_notices_damage(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     spills, model, path = Spills(fail), bytearray(), f"{DIRECTORY}/a"
-    spills.allow(3 * STORED_BYTES)
+    spills.reset_for_query(3 * STORED_BYTES)
     spills.open(path)
     for start, length in ((0, 8), (8, 2 * PAGE_BYTES), (PAGE_BYTES - 1, 2), (0, PAGE_BYTES)):
         model[start : start + length] = data = os.urandom(length)
@@ -65,9 +65,9 @@ def test_file_takes_any_range_within_the_limit_and_notices_damage(
 def test_each_query_spills_under_its_own_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     spills, path = Spills(fail), f"{DIRECTORY}/a"
-    spills.allow(STORED_BYTES)
+    spills.reset_for_query(STORED_BYTES)
     spills.open(path).write(b"x")
-    spills.allow(STORED_BYTES)
+    spills.reset_for_query(STORED_BYTES)
     with pytest.raises(DwError, match="corrupted"):
         spills.read_at(path, 0, 1)
 

@@ -13,8 +13,8 @@ import pytest
 
 from dwd.base.errors import DwError
 from dwd.features.sql.core.frames import NOTICES_MAX
-from dwd.features.sql.worker.files.csv_layout import examine
-from dwd.features.sql.worker.files.csv_lines import Dialect, LineNormalizer, refusing_totals
+from dwd.features.sql.worker.files.csv_layout import detect_layout
+from dwd.features.sql.worker.files.csv_lines import Dialect, LineNormalizer, reject_totals_row
 from tests.support.fakes.sql_in_process import InProcess
 from tests.support.fakes.sql_worker import Sql
 
@@ -182,7 +182,7 @@ def test_options_hold(data: bytes, options: str, rows: list[dict[str, object]]) 
     ],
 )
 def test_a_first_line_with_numbers_is_judged_by_the_rows_below(data: bytes, header: bool) -> None:
-    head = examine(data, "b/t.csv", {})
+    head = detect_layout(data, "b/t.csv", {})
     assert head is not None
     assert bool(head.layout.header) is header
     assert f"header => {str(not header).lower()}" in head.notice
@@ -223,9 +223,9 @@ def test_values_with_commas_are_not_compared_as_text() -> None:
 
 def test_totals_are_refused_when_only_the_last_rows_are_added() -> None:
     dialect, rows = Dialect(delimiter=",", quote='"', escape='"', comment=""), [b"x,5\n"] * 10
-    assert len(list(refusing_totals([*rows, b"Somme,6\n"], dialect, "b/t.csv"))) == 11
+    assert len(list(reject_totals_row([*rows, b"Somme,6\n"], dialect, "b/t.csv"))) == 11
     with pytest.raises(DwError, match="totals"):
-        list(refusing_totals([*rows, b"Somme,50\n"], dialect, "b/t.csv"))
+        list(reject_totals_row([*rows, b"Somme,50\n"], dialect, "b/t.csv"))
 
 
 def test_the_summary_has_a_bounded_number_of_notices(sql: Sql) -> None:
@@ -257,7 +257,7 @@ def test_lines_are_normalized_alike_wherever_the_chunks_end(newline: bytes) -> N
         lines = [",".join(random.choices(fields, k=2)) for _ in range(6)]
         data = "".join(line + random.choice(("\n", "\r", "\r\n")) for line in lines).encode()
         step = random.randint(1, 30)
-        found = normalizer.blocks((data[at : at + step] for at in range(0, len(data), step)), "b/t.csv", 1000)
+        found = normalizer.normalize_blocks((data[at : at + step] for at in range(0, len(data), step)), "b/t.csv", 1000)
         kept = (line if any(next(csv.reader(io.StringIO(line, newline="")))) else "" for line in lines)
         assert b"".join(found) == b"".join(line.encode() + newline for line in kept)
 
@@ -279,9 +279,9 @@ def test_only_the_long_row_is_left_out_wherever_the_chunks_end(long: bytes) -> N
     normalizer, data = LineNormalizer(dialect, b"\n", header=b"", keep_empty=False), b'a\n%s\r\n"b"\n%s' % (long, long)
     for step in range(1, 30):
         chunks = (data[at : at + step] for at in range(0, len(data), step))
-        assert b"".join(normalizer.blocks(chunks, "b/t.csv", 20, lenient=True)) == b'a\n"b"\n'
+        assert b"".join(normalizer.normalize_blocks(chunks, "b/t.csv", 20, lenient=True)) == b'a\n"b"\n'
     with pytest.raises(DwError, match="longer than 20 bytes"):
-        list(normalizer.blocks([b'"' + b"a\n" * 30], "b/t.csv", 20, lenient=True))
+        list(normalizer.normalize_blocks([b'"' + b"a\n" * 30], "b/t.csv", 20, lenient=True))
 
 
 @pytest.mark.slow

@@ -205,7 +205,7 @@ async def test_recent_ranges_go_by_themselves_when_unused(monkeypatch: pytest.Mo
     monkeypatch.setattr(range_cache, "UNUSED_SECONDS", 0.01)
     clock = ManualClock()
     ranges = range_cache.RangeCache(clock, lambda: 10_000)
-    ranges.use("range", b"x")
+    ranges.put("range", b"x")
     assert ranges.get("range") == b"x"
     clock.advance(1)
     await until(lambda: ranges.get("range") is None)
@@ -268,15 +268,15 @@ async def test_cache_counts_the_buffer_that_a_view_keeps_alive():
     assert (small, type(small)) == (block[:100], bytes)
     assert large.obj is block.obj
     ranges = range_cache.RangeCache(ManualClock(), lambda: 9_000 + range_cache.ENTRY_BYTES)
-    ranges.use("large", large)
+    ranges.put("large", large)
     assert ranges.get("large") is None
 
 
 async def test_cache_counts_a_replaced_range_at_its_new_size():
     block = memoryview(bytes(10_000))
     ranges = range_cache.RangeCache(ManualClock(), lambda: 9_000 + range_cache.ENTRY_BYTES)
-    ranges.use("range", bytes(block[:8_000]))
-    ranges.use("range", block[:8_000])
+    ranges.put("range", bytes(block[:8_000]))
+    ranges.put("range", block[:8_000])
     assert ranges.get("range") is None
-    ranges.use("other", bytes(9_001))
+    ranges.put("other", bytes(9_001))
     assert ranges.get("other") is None

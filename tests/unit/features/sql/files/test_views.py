@@ -10,7 +10,7 @@ import pytest
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound
 from dwd.features.sql.core.answers import Column
 from dwd.features.sql.core.catalogue import View
-from dwd.features.sql.core.formats import format_named
+from dwd.features.sql.core.formats import parse_format
 from dwd.features.sql.core.view_options import option_text
 from dwd.features.sql.files import views as module
 from dwd.features.sql.files.views import Views, new_view
@@ -72,7 +72,7 @@ async def test_view_tells_no_more_than_its_files_would(lake: Lake, monkeypatch: 
         await views.create(view(name, pattern), replacing=False, by="op")
 
     async def seen(requester: Requester, *, in_scope: bool = True) -> str:
-        found = await views.visible(requester, lambda _: in_scope)
+        found = await views.list_visible(requester, lambda _: in_scope)
         return " ".join(one.name.upper() if one.columns else one.name for one in found)
 
     assert await seen(OWNER) == "CLOSED EXACT LISTED OPEN"
@@ -81,7 +81,7 @@ async def test_view_tells_no_more_than_its_files_would(lake: Lake, monkeypatch: 
     assert await seen(user("ann")) == ""
     await lake.allow_ann(get="open/*", prefix="l/*")
     assert await seen(user("ann")) == "EXACT listed"
-    assert await views.unreadable(user("ann"), await views.visible(user("ann"), lambda _: True)) == ["listed"]
+    assert await views.list_unreadable(user("ann"), await views.list_visible(user("ann"), lambda _: True)) == ["listed"]
     monkeypatch.setattr(module, "is_regulated", lambda _view, _bucket: True)
     assert await seen(OWNER) == "closed exact listed open"
 
@@ -92,7 +92,7 @@ async def test_view_is_hidden_from_the_owner_of_a_later_bucket_of_its_name(lake:
     for owner, seen in ((OWNER, 1), (ann, 0)):
         await service.delete_bucket(OWNER.caller, "bkt", deadline=soon())
         await service.create_bucket(owner.caller, "bkt", deadline=soon())
-        assert len(await views.visible(owner, lambda _: True)) == seen
+        assert len(await views.list_visible(owner, lambda _: True)) == seen
 
 
 async def test_columns_are_hidden_when_some_object_may_be_denied(lake: Lake) -> None:
@@ -104,7 +104,7 @@ async def test_columns_are_hidden_when_some_object_may_be_denied(lake: Lake) -> 
     async def shown(*statements: dict[str, Any]) -> bool:
         policy = json.dumps({"Version": "2012-10-17", "Statement": [usual | one for one in statements]})
         await lake.node.service.access.set_policy(OWNER.caller, "bkt", policy.encode(), deadline=soon())
-        return bool((await views.as_seen(user("ann"), view("pay", "bkt/pay/*"))).columns)
+        return bool((await views.redact_columns(user("ann"), view("pay", "bkt/pay/*"))).columns)
 
     assert await shown(allow, {"Resource": arn + "other/*"})
     assert await shown(allow, {"NotResource": arn + "pay/*"})
@@ -116,8 +116,8 @@ async def test_columns_are_hidden_when_some_object_may_be_denied(lake: Lake) -> 
     assert not await shown(allow | {"Resource": arn + "pay/"})
     assert not await shown({"Effect": "Allow", "NotResource": arn + "pay/board.csv"})
     assert not await shown(allow | {"Resource": arn + "pay/*.csv"})
-    hidden = [await views.as_seen(user("ann"), view(kind, f"bkt/pay/*.{kind}")) for kind in ("csv", "json")]
-    assert await views.unreadable(user("ann"), hidden) == ["json"]
+    hidden = [await views.redact_columns(user("ann"), view(kind, f"bkt/pay/*.{kind}")) for kind in ("csv", "json")]
+    assert await views.list_unreadable(user("ann"), hidden) == ["json"]
 
 
 async def test_view_keeps_its_options_in_a_form_that_older_releases_refuse(lake, monkeypatch):
@@ -136,9 +136,9 @@ async def test_view_keeps_its_options_in_a_form_that_older_releases_refuse(lake,
     assert new_view("a", "bkt/*.csv", "", "", taken=(), options=shown) == made
     views = Views(lake.node.meta, lake.node.context, CLOCK)
     await views.create(made, replacing=False, by="op")
-    assert await views.visible(OWNER, lambda _: True) == ((await views.find("a")).view,) == (made,)
+    assert await views.list_visible(OWNER, lambda _: True) == ((await views.find("a")).view,) == (made,)
     stored = await Records(module.KIND, module.KeptView, meta=lake.node.meta, clock=CLOCK).find("a")
-    assert format_named(stored.value.view.format) is None
+    assert parse_format(stored.value.view.format) is None
     monkeypatch.setattr(lake.node.meta, "version", lambda _: 18)
     with pytest.raises(Conflict, match="version_needed"):
         await views.create(made, replacing=True, by="op")

@@ -13,7 +13,7 @@ from dwd.features.sql.core.statements import TEXT_BYTES_MAX, Mode, Statement
 from dwd.features.sql.guard import kinds
 from dwd.features.sql.guard.check import check
 from dwd.features.sql.guard.checked import Checked, Vocabulary
-from dwd.features.sql.guard.tree import nodes
+from dwd.features.sql.guard.tree import walk_nodes
 
 CATALOGUE = Catalogue(
     tables=(Table(name="objects", columns=()), Table(name="events", columns=())),
@@ -167,7 +167,9 @@ def test_names_each_source_once_whatever_its_case() -> None:
 
 def test_marks_only_the_real_table_when_a_with_query_has_its_name() -> None:
     result = checked("with objects as (from objects real) from objects own")
-    marks = {node["alias"]: node.get("resolved") for node in nodes(result.tree) if node.get("type") == "BASE_TABLE"}
+    marks = {
+        node["alias"]: node.get("resolved") for node in walk_nodes(result.tree) if node.get("type") == "BASE_TABLE"
+    }
     assert marks == {"real": "objects", "own": None}
 
 

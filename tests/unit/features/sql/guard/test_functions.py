@@ -8,7 +8,7 @@ from typing import Any
 import duckdb
 import pytest
 
-from dwd.features.sql.guard.functions import REFUSED, TABLE_FUNCTIONS, refusal_of_scalar
+from dwd.features.sql.guard.functions import REFUSED, TABLE_FUNCTIONS, explain_scalar_denial
 
 # They reach files, secrets, settings, logs, Python objects or the catalogue, or run text.
 REFUSED_TABLE_FUNCTIONS = re.compile(
@@ -36,7 +36,9 @@ def test_every_table_function_is_judged(functions: list[tuple[Any, ...]]) -> Non
 
 
 def test_every_function_with_side_effects_is_judged(functions: list[tuple[Any, ...]]) -> None:
-    assert {name for name, _, effects, _ in functions if effects and not refusal_of_scalar(name)} == HARMLESS_VOLATILE
+    assert {
+        name for name, _, effects, _ in functions if effects and not explain_scalar_denial(name)
+    } == HARMLESS_VOLATILE
 
 
 def test_no_allowed_macro_calls_what_is_refused(functions: list[tuple[Any, ...]]) -> None:

@@ -11,7 +11,7 @@ from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import Statement
 from dwd.features.sql.guard.check import check
 from dwd.features.sql.guard.functions import REFUSED, TABLE_FUNCTIONS
-from dwd.features.sql.guard.watch import inspect
+from dwd.features.sql.guard.watch import detect_injections
 from tests.sql_corpus.ordinary import DOCS
 
 REFERENCE = (DOCS / "sql.md").read_text()
@@ -24,7 +24,7 @@ def test_the_queries_pass_the_guard(page: str) -> None:
     for text in queries:
         statement = Statement(text=text, parameters=dict.fromkeys(re.findall(r"\$(\w+)", text), "b/k"))
         check(statement, Catalogue(tables=(Table(name="objects", columns=()),)))
-        assert inspect(statement) == ()
+        assert detect_injections(statement) == ()
 
 
 def test_the_functions_are_listed() -> None:

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from dwd.features.sql.core.findings import InjectionFinding, Technique
 from dwd.features.sql.core.statements import Statement
 from dwd.features.sql.guard import watch
-from dwd.features.sql.guard.watch import inspect
+from dwd.features.sql.guard.watch import detect_injections
 from tests.sql_corpus import attacks, ordinary, rates, sqlmap
 from tests.support.sampling import examples
 
@@ -30,38 +30,38 @@ from tests.support.sampling import examples
     ],
 )
 def test_names_the_technique_and_the_place(technique: Technique, payload: str) -> None:
-    assert InjectionFinding(technique=technique) in inspect(Statement(text=f"from t where a = '{payload}'"))
+    assert InjectionFinding(technique=technique) in detect_injections(Statement(text=f"from t where a = '{payload}'"))
     for value in (payload, payload.encode(), ("fine", (payload,))):
-        found = inspect(Statement(text="select $a, $b", parameters={"a": 1, "b": value}))
+        found = detect_injections(Statement(text="select $a, $b", parameters={"a": 1, "b": value}))
         assert InjectionFinding(technique=technique, parameter="b") in found
 
 
 def test_ordinary_statements_pass() -> None:
     statements = [*ordinary.handwritten(), *ordinary.generated(300), *map(ordinary.with_value, ordinary.values())]
-    assert [statement for statement in statements if inspect(statement)] == []
+    assert [statement for statement in statements if detect_injections(statement)] == []
 
 
 @pytest.mark.parametrize("condition", ["1=1", "TRUE", "(1 = 1)", "not false", "id = id", "5 is not null", "5 in (5)"])
 def test_condition_that_is_always_true_counts_only_before_a_cutting_comment(condition: str) -> None:
     for ending in ("", ";", " order by 1", " -- show all for now"):
-        assert not inspect(Statement(text=f"select * from t where a = 'x' OR {condition}{ending}"))
-    assert inspect(Statement(text=f"select * from t where a = 7 OR {condition} --"))
+        assert not detect_injections(Statement(text=f"select * from t where a = 'x' OR {condition}{ending}"))
+    assert detect_injections(Statement(text=f"select * from t where a = 7 OR {condition} --"))
 
 
 @pytest.mark.parametrize("comment", ["-- all rows", "--", "-----", "-- ToDo", "-- kids'"])
 def test_comment_that_cuts_nothing_off_is_no_finding_in_a_query_of_several_lines(comment: str) -> None:
     for lines in ("where 1=1 {}\n  and a = 7", "where a = 7\n  or 1=1 {}", "where (a = 7 or true); {}\n"):
-        assert not inspect(Statement(text="select * from t\n" + lines.format(comment)))
+        assert not detect_injections(Statement(text="select * from t\n" + lines.format(comment)))
 
 
 @pytest.mark.parametrize("rest", ["'' or 1=1 --'", "(7) or 1=1 --)", "7 or 1=1-- and b = 2", "7 union select 1 --"])
 def test_payload_is_found_in_a_query_of_several_lines(rest: str) -> None:
-    assert inspect(Statement(text=f"select * from t\nwhere a = {rest}\n"))
+    assert detect_injections(Statement(text=f"select * from t\nwhere a = {rest}\n"))
 
 
 def test_an_encoded_payload_in_a_pattern_is_found_if_it_ends_the_pattern() -> None:
-    assert inspect(Statement(text="from t where url like '%a%25%27%20OR%201%3D1--%'"))
-    assert not inspect(Statement(text="from t where url like '%a%27%20OR%201%3D1--%'"))
+    assert detect_injections(Statement(text="from t where url like '%a%25%27%20OR%201%3D1--%'"))
+    assert not detect_injections(Statement(text="from t where url like '%a%27%20OR%201%3D1--%'"))
 
 
 def test_templates_of_a_scanner_are_filled_and_put_at_the_boundaries_that_fit(tmp_path: Path) -> None:
@@ -82,7 +82,7 @@ def test_templates_of_a_scanner_are_filled_and_put_at_the_boundaries_that_fit(tm
 
 def test_attacks_are_found() -> None:
     some = attacks.sample(1000)
-    assert sum(bool(inspect(attack.statement)) for attack in some) >= rates.DETECTION_MIN * len(some)
+    assert sum(bool(detect_injections(attack.statement)) for attack in some) >= rates.DETECTION_MIN * len(some)
 
 
 @pytest.mark.campaign
@@ -93,7 +93,7 @@ def test_both_corpora_meet_the_aims() -> None:
 def test_looks_at_a_bounded_part_of_the_values(monkeypatch: pytest.MonkeyPatch) -> None:
     seen: list[str] = []
     monkeypatch.setattr(watch, "_in_value", lambda text: seen.append(text) or set())
-    inspect(Statement(text="select $a", parameters={"a": ("x" * 100_000,) * 100}))
+    detect_injections(Statement(text="select $a", parameters={"a": ("x" * 100_000,) * 100}))
     assert sum(map(len, seen)) == watch.VALUES_CHARACTERS_MAX
 
 
@@ -104,4 +104,4 @@ WORDS = [" ", "=", "(", ")", ",", "1", "0x", "char(", " or ", " like ", "when ",
 @settings(max_examples=examples(100), deadline=None, derandomize=True)
 @given(st.lists(st.sampled_from(PIECES + WORDS), max_size=10).map("".join))
 def test_raises_nothing(text: str) -> None:
-    inspect(Statement(text=f"from t where a = {text}", parameters={"a": text}))
+    detect_injections(Statement(text=f"from t where a = {text}", parameters={"a": text}))

@@ -27,10 +27,10 @@ async def test_one_thread_derives_when_clients_hang_up(monkeypatch: pytest.Monke
     wrong: Any = SimpleNamespace(salt=b"salt", signature=lambda *_: None)
     verifier = Verifier()
     async with asyncio.TaskGroup() as clients:
-        first = clients.create_task(verifier.signature(wrong, "", None))
+        first = clients.create_task(verifier.verify_proof(wrong, "", None))
         await asyncio.to_thread(begun.wait, 10)
         first.cancel()
-        second = clients.create_task(verifier.signature(wrong, "", None))
+        second = clients.create_task(verifier.verify_proof(wrong, "", None))
         done, _ = await asyncio.wait([second], timeout=0.1)
         go_on.set()
     assert not done

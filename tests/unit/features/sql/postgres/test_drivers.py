@@ -7,7 +7,7 @@ import pytest
 from dwd.base.errors import DwError
 from dwd.features.sql.core.errors import position
 from dwd.features.sql.core.statements import Encoding, Mode, Value
-from dwd.features.sql.postgres.core.copy_options import copy_options
+from dwd.features.sql.postgres.core.copy_options import parse_copy_options
 from dwd.features.sql.postgres.core.types import BY_NAME, type_of
 from tests.support.fakes.postgres_client import messages_in, told
 from tests.support.fakes.sql_worker import Sql
@@ -91,12 +91,12 @@ def test_error_keeps_its_position_behind_edits(sql: Sql) -> None:
 )
 def test_copy_writes_one_message_a_line(sql: Sql, options: str, lines: list[str]) -> None:
     text = """select '' as a, null as b, 'a,"\\\né' as "c,", 1 as n"""
-    data = ask(sql, text, encoding=Encoding.POSTGRES, copy=copy_options(options)).data
+    data = ask(sql, text, encoding=Encoding.POSTGRES, copy=parse_copy_options(options)).data
     assert list(messages_in(data)) == [("d", f"{line}\n".encode()) for line in lines]
 
 
 def test_binary_copy_has_its_header_in_the_first_row(sql: Sql) -> None:
-    data = ask(sql, "values ('a'), (null)", encoding=Encoding.POSTGRES, copy=copy_options("binary")).data
+    data = ask(sql, "values ('a'), (null)", encoding=Encoding.POSTGRES, copy=parse_copy_options("binary")).data
     rows = [b"PGCOPY\n\xff\r\n\0" + bytes(8) + b"\0\1\0\0\0\1a", b"\0\1\xff\xff\xff\xff", b"\xff\xff"]
     assert list(messages_in(data)) == [("d", row) for row in rows]
 

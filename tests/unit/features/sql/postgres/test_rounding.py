@@ -17,7 +17,7 @@ from dwd.features.sql.core.catalogue import Catalogue
 from dwd.features.sql.core.statements import Statement
 from dwd.features.sql.guard.check import check
 from dwd.features.sql.worker.database import POSTGRES_SETTINGS
-from dwd.features.sql.worker.postgres.translation.translator import translated
+from dwd.features.sql.worker.postgres.translation.translator import translate_query
 
 Database = duckdb.DuckDBPyConnection
 ROWS = "with x(id, p, q) as (values (1, 0.3, 0.1), (2, 3.0, 1.0)), y as (select id, p / q v from x) "
@@ -85,7 +85,7 @@ def database() -> Iterator[Database]:
 
 
 def run(database: Database, text: str) -> list[tuple[Any, ...]]:
-    checked, _ = translated(database, check(Statement(text=text), Catalogue()), int)
+    checked, _ = translate_query(database, check(Statement(text=text), Catalogue()), int)
     return database.execute(checked.text).fetchall()
 
 

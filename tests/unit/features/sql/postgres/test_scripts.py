@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from dwd.features.sql.guard.watch import inspect
+from dwd.features.sql.guard.watch import detect_injections
 from dwd.features.sql.postgres.core.session import Session
 from dwd.features.sql.postgres.core.settings import DEFAULTS, PURPOSE, SETTINGS
 from tests.sql_corpus.attacks import attacks
@@ -46,7 +46,7 @@ def is_suspected(text: str) -> bool:
     """Tells whether the watch stops the text at its first query."""
     client = Client()
     client("begin", text)
-    return bool(inspect(client.statements[0]))
+    return bool(detect_injections(client.statements[0]))
 
 
 @pytest.mark.parametrize(
@@ -70,7 +70,7 @@ def test_watch_notices_what_was_pasted_behind_a_value(text: str) -> None:
 def test_splitting_hides_no_attack_of_the_corpus() -> None:
     found = [one.statement for one in attacks() if ";" in one.statement.text and "\0" not in one.statement.text]
     assert len(found) > 500
-    assert [one.text for one in found if not is_suspected(one.text) and inspect(one)] == []
+    assert [one.text for one in found if not is_suspected(one.text) and detect_injections(one)] == []
 
 
 def test_watch_accepts_the_commands_of_a_session_behind_a_value() -> None:

@@ -15,7 +15,7 @@ import pytest
 from scramp import ScramClient
 
 from dwctl.dev.layout import DevFolder
-from dwctl.dev.tls import offer_tls
+from dwctl.dev.tls import ensure_s3_certificate
 from dwd.base.errors import Unauthenticated, Unavailable
 from dwd.features.intrusion.middleware import GUESSES
 from dwd.features.sql.core.statements import Dialect
@@ -141,7 +141,7 @@ Opener = Callable[..., Awaitable[Door]]
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> DevFolder:
     made = DevFolder(root=tmp_path_factory.mktemp("tls"))
-    offer_tls(made)
+    ensure_s3_certificate(made)
     return made
 
 
@@ -378,7 +378,7 @@ async def test_all_sessions_together_read_one_large_message_in_a_turn_of_the_loo
 async def test_revocation_ends_an_idle_session_and_no_other(door: Door) -> None:
     revoked, other = await door.session(), await door.session("BOB")
     door.keys.known.remove("ANN")
-    door.server.accounts_changed()
+    door.server.on_accounts_changed()
     assert (await revoked.last(), told(await other.ask(query("")))) == ("E(28000)", "I")
 
 
@@ -419,7 +419,7 @@ async def test_running_query_gives_no_rows_when_the_token_is_no_longer_valid(
     await within(door.queries.begun)
     if revoked:
         door.tokens.rows = {name: replace(row, standing=Standing.DISABLED) for name, row in door.tokens.rows.items()}
-        door.server.accounts_changed()
+        door.server.on_accounts_changed()
     else:
         door.clock.advance(600)
     door.queries.go.set()

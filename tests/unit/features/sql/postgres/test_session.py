@@ -15,7 +15,7 @@ from dwd.features.sql.core.statements import Mode, Value
 from dwd.features.sql.postgres.core.frontend import MESSAGE_BYTES_MAX
 from dwd.features.sql.postgres.core.parameters import ARRAY_BYTES_MAX, ELEMENTS_MAX
 from dwd.features.sql.postgres.core.session import PORTALS_MAX, QUERIES_A_TEXT_MAX, STATEMENTS_MAX
-from dwd.features.sql.postgres.core.settings import DEFAULTS, at_startup, timeout_seconds
+from dwd.features.sql.postgres.core.settings import DEFAULTS, initial_settings, timeout_seconds
 from dwd.features.sql.postgres.core.types import BY_OID
 from tests.support.fakes.postgres_client import (
     FLUSH,
@@ -245,7 +245,7 @@ def test_bad_parameter_is_refused_and_not_repeated(oid: int, raw: bytes, state: 
 
 def test_startup_takes_options_and_ignores_the_drivers_time_zone() -> None:
     options = r"-c dwd.purpose=treatment --statement-timeout=2s -c application_name=a\ b"
-    begun = at_startup({"database": "dwd", "options": options, "TimeZone": "Asia/Tokyo", "DateStyle": "ISO"})
+    begun = initial_settings({"database": "dwd", "options": options, "TimeZone": "Asia/Tokyo", "DateStyle": "ISO"})
     assert (begun["dwd.purpose"], begun["application_name"], begun["timezone"]) == ("treatment", "a b", "UTC")
     assert timeout_seconds(begun) == 2
 
@@ -308,4 +308,4 @@ def test_any_bytes_are_a_value_or_an_error_of_the_client(oid: int, binary: bool,
 
 
 def test_encoding_may_stand_in_quotes_as_asyncpg_sends_it() -> None:
-    assert at_startup({"database": "dwd", "client_encoding": "'utf-8'"}) == DEFAULTS
+    assert initial_settings({"database": "dwd", "client_encoding": "'utf-8'"}) == DEFAULTS

@@ -11,14 +11,14 @@ import pytest
 from dwd.features.sql.core.catalogue import Catalogue
 from dwd.features.sql.core.statements import Statement
 from dwd.features.sql.guard.check import check
-from dwd.features.sql.worker.postgres.translation.translator import translated
+from dwd.features.sql.worker.postgres.translation.translator import translate_query
 
 
 def texts_for(query: str) -> list[str]:
     """Returns the texts that DuckDB binds for their types, and then the one that would run."""
     with duckdb.connect(config={"threads": 1}) as connection:
         spy = Mock(wraps=connection)
-        checked, _ = translated(spy, check(Statement(text=query), Catalogue()), int)
+        checked, _ = translate_query(spy, check(Statement(text=query), Catalogue()), int)
     return [*(one.args[0] for one in spy.sql.call_args_list), checked.text]
 
 

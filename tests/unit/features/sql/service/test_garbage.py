@@ -30,7 +30,7 @@ def test_nothing_large_of_a_query_waits_for_the_collector(sql: Sql, ending: str)
                 if isinstance(part, Batch) and ending == "left":
                     return
                 if isinstance(part, Batch) and ending == "cancelled":
-                    await node.queries.cancel(node.queries.under_way()[0].id)
+                    await node.queries.cancel(node.queries.list_open()[0].id)
 
     async def story() -> None:
         node = Node(SystemClock())

@@ -37,7 +37,7 @@ def on_a_node(test: Callable[[Node], Coroutine[Any, Any, None]]) -> Callable[[],
         node = Node(CLOCK)
         await test(node)
         await asyncio.sleep(0.001)
-        assert (node.engine.running, node.queries.under_way(), len(node.tasks)) == (0, [], 0)
+        assert (node.engine.running, node.queries.list_open(), len(node.tasks)) == (0, [], 0)
 
     return lambda: run_virtually(main())
 
@@ -198,7 +198,7 @@ async def test_query_is_cancelled_by_its_id_and_only_for_its_user(node: Node) ->
     node.control.settings["sql.slots"] = "1"
     both = asyncio.gather(*(node.ask(node.script("x", seconds=9)) for _ in range(2)))
     await asyncio.sleep(2)
-    first, second = node.queries.under_way()
+    first, second = node.queries.list_open()
     assert (first.state, second.state, first.seconds) == ("running", "waiting", pytest.approx(2))
     assert await node.queries.cancel(first.id, user="user/bob") is None
     assert await node.queries.cancel(second.id, user="user/ann")
@@ -231,7 +231,7 @@ def test_user_with_a_flood_holds_up_another_for_two_turns_at_most(slots: str) ->
         text = node.script("x", seconds=1)
         flood = asyncio.gather(*(node.ask(text, "eve") for _ in range(500)))
         await asyncio.sleep(0.5)
-        assert len(node.queries.under_way()) == 64 + min(2, int(slots))
+        assert len(node.queries.list_open()) == 64 + min(2, int(slots))
         for _ in range(4):
             code, seconds = await timed(node.ask(text, "ann"))
             assert code == "done"

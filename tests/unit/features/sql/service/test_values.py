@@ -10,8 +10,8 @@ import pytest
 from dwd.base.errors import InvalidArgument
 from dwd.features.sql.core.penalties import SCORES_MAX, Penalties
 from dwd.features.sql.core.statements import Value
-from dwd.features.sql.core.typed_values import typed_value
-from dwd.features.sql.service.shapes import READ_CHARACTERS_MAX, SHAPE_CHARACTERS_MAX, shape_of
+from dwd.features.sql.core.typed_values import parse_typed_value
+from dwd.features.sql.service.shapes import READ_CHARACTERS_MAX, SHAPE_CHARACTERS_MAX, redact_statement
 
 
 @pytest.mark.parametrize(
@@ -25,12 +25,12 @@ from dwd.features.sql.service.shapes import READ_CHARACTERS_MAX, SHAPE_CHARACTER
     ],
 )
 def test_shape_has_no_literal_and_no_comment(text: str, shape: str) -> None:
-    assert shape_of(text, parsed=True) == shape
+    assert redact_statement(text, parsed=True) == shape
 
 
 def test_shape_of_a_long_text_is_cut_also_inside_a_string() -> None:
-    assert shape_of(f"select '{'s' * READ_CHARACTERS_MAX}', b", parsed=True) == "select '?' ..."
-    assert len(shape_of("a, " * 100_000, parsed=True)) == SHAPE_CHARACTERS_MAX + len(" ...")
+    assert redact_statement(f"select '{'s' * READ_CHARACTERS_MAX}', b", parsed=True) == "select '?' ..."
+    assert len(redact_statement("a, " * 100_000, parsed=True)) == SHAPE_CHARACTERS_MAX + len(" ...")
 
 
 @pytest.mark.parametrize(
@@ -51,7 +51,7 @@ def test_shape_of_a_long_text_is_cut_also_inside_a_string() -> None:
     ],
 )
 def test_value_is_read_as_its_type(kind: str, text: str, value: Value) -> None:
-    assert repr(typed_value("p", kind, text)) == repr(value)
+    assert repr(parse_typed_value("p", kind, text)) == repr(value)
 
 
 @pytest.mark.parametrize(
@@ -68,14 +68,14 @@ def test_value_is_read_as_its_type(kind: str, text: str, value: Value) -> None:
 )
 def test_wrong_value_is_refused_without_being_shown(kind: str, text: str) -> None:
     with pytest.raises(InvalidArgument, match=r"'p'.*sql\.invalid_parameter") as caught:
-        typed_value("p", kind, text)
+        parse_typed_value("p", kind, text)
     assert text not in f"{caught.value} {caught.value.hint}"
 
 
 def test_penalties_remember_a_bounded_number_of_users_and_addresses() -> None:
     penalties = Penalties()
     for number in range(SCORES_MAX):
-        penalties.fail(f"user/{number}", str(number), 0.0, allowed=1, weight=9)
+        penalties.record_failure(f"user/{number}", str(number), 0.0, allowed=1, weight=9)
     assert len(penalties) == SCORES_MAX
     assert [penalties.delay(f"user/{number}", "", 0.0, allowed=1) > 0 for number in (0, SCORES_MAX - 1)] == [
         False,

@@ -15,7 +15,7 @@ import pytest
 from dwd.api.admin.context import OPERATOR
 from dwd.base.errors import Busy, DwError, PermissionDenied, Unavailable, VersionRefused
 from dwd.features.sql.core.pages import BETWEEN, NULL, split_page
-from dwd.features.sql.core.ranges import beginning
+from dwd.features.sql.core.ranges import prefix_range
 from dwd.features.sql.core.scans import Scan, encode_scan
 from dwd.features.sql.files.throttle import ReadThrottle
 from dwd.features.sql.ports import Requester
@@ -69,7 +69,7 @@ async def _confirmed() -> None:
 
 
 def of_objects(*columns: str, prefix: str = "", table: str = "objects") -> Scan:
-    keys = {"key": (beginning(prefix.encode()),)}
+    keys = {"key": (prefix_range(prefix.encode()),)}
     return Scan(table=table, columns=(*columns, "key"), filter=(keys,), named=("bkt", "missing"))
 
 
@@ -107,7 +107,7 @@ async def test_listing_is_judged_by_the_prefix_of_its_range_and_by_nothing_that_
         {"Action": "s3:ListBucket", "Condition": {"StringEquals": {"s3:delimiter": "/"}}},
     )
     liar = replace(GUEST, facts=RequestFacts(query={"prefix": "team/", "delimiter": "/"}))
-    wider = beginning(b"team/")._replace(end=b"z")
+    wider = prefix_range(b"team/")._replace(end=b"z")
 
     assert await bench.cells(GUEST, of_objects(prefix="team/")) == ["team/a", "team/b"]
     for scan in (of_objects(), of_objects(prefix="team"), replace(of_objects(), filter=({"key": (wider,)},))):

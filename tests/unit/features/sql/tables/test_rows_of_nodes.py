@@ -133,7 +133,7 @@ async def test_ledger_gives_each_repair_once_when_pages_end_inside_a_millisecond
     clock, topology = ManualClock(), SimpleNamespace(nodes=[SimpleNamespace(node=NodeId(1), name="n1")])
     with closing(RepairLog(tmp_path / "heal.sqlite")) as kept:
         for number in range(20):
-            kept.note(replace(REPAIR, at_ms=clock.unix_ms() + 1 + number // 3, tries=number))
+            kept.record(replace(REPAIR, at_ms=clock.unix_ms() + 1 + number // 3, tries=number))
         meta = SimpleNamespace(view=SimpleNamespace(topology=lambda: topology))
         context: Any = SimpleNamespace(node=NodeId(1), clock=clock, meta=meta, healing=SimpleNamespace(ledger=kept))
         scan = Scan(table="ledger", columns=("tries",))

@@ -17,7 +17,7 @@ from dwd.features.sql.guard.check import check
 from dwd.features.sql.tables.system_tables import all_tables
 from dwd.features.sql.worker.tables.binding import bind_tables
 from dwd.features.sql.worker.tables.constants import Constants
-from dwd.features.sql.worker.tables.pushdown import scan_of
+from dwd.features.sql.worker.tables.pushdown import plan_scan
 from tests.support.fakes.memory_tables import MemoryTables
 from tests.support.fakes.sql_worker import Sql
 
@@ -27,7 +27,7 @@ CATALOGUE = Catalogue(tables=all_tables())
 def scan(text: str, **parameters: Value) -> Scan:
     checked = check(Statement(text=text, parameters=parameters), CATALOGUE)
     with duckdb.connect(config={"threads": 1}) as connection:
-        return scan_of(checked.tables[0], checked.tree, Constants(connection, checked))
+        return plan_scan(checked.tables[0], checked.tree, Constants(connection, checked))
 
 
 @pytest.mark.parametrize(

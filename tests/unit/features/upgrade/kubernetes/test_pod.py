@@ -42,7 +42,7 @@ async def test_the_first_pod_founds_although_others_ask_for_tokens_meanwhile(api
     api.before_patch.append(lambda: api.write("dwd-lobby", {"pod.dwd-1": ""}))
     await prepare(api, tmp_path)
     notices = await JoinSecret(api, "dwd").read()
-    assert (notices.cluster, notices.asking) == (cluster_on(tmp_path), ("dwd-1",))
+    assert (notices.cluster, notices.waiting_pods) == (cluster_on(tmp_path), ("dwd-1",))
     assert "AWS_SECRET_ACCESS_KEY" in (await api.get(Resource.SECRET, "dwd-s3"))["data"]
 
 
@@ -53,7 +53,7 @@ async def test_a_pod_asks_for_a_token_when_it_is_not_the_first_or_a_cluster_exis
     with pytest.raises(Unavailable, match="join token"):
         await prepare(api, tmp_path, name)
     assert not identity.exists(tmp_path / "identity")
-    assert (await JoinSecret(api, "dwd").read()).asking == (name,)
+    assert (await JoinSecret(api, "dwd").read()).waiting_pods == (name,)
 
 
 async def test_a_founder_is_refused_when_another_was_quicker(api, tmp_path):
@@ -85,7 +85,7 @@ def test_keys_are_private_again_when_a_mount_has_opened_them_to_the_group(api, t
 )
 async def test_the_zone_is_that_of_the_machine(api, tmp_path, labels, zone):
     api.objects[Resource.MACHINE, "m1"] = {"metadata": {"labels": labels}}
-    zoned = pod.in_zone_of(settings(tmp_path), api, machine="m1", label="zone")
+    zoned = pod.with_machine_zone(settings(tmp_path), api, machine="m1", label="zone")
     if zone:
         assert (await zoned).node.zone == zone
     else:

@@ -9,7 +9,7 @@ import pytest
 from dwd.base.errors import InvalidArgument, NotFound, SafetyRefused
 from dwd.base.releases import Release
 from dwd.features.upgrade.kubernetes.core.objects import Pod, StatefulSet, ordinal_of, pod_of
-from dwd.features.upgrade.kubernetes.core.switch_plan import installation, switch
+from dwd.features.upgrade.kubernetes.core.switch_plan import installation, plan_switch
 
 RELEASES = {"o": Release(1, 1, 0), "N": Release(1, 2, 0)}
 ON_DELETE, UNCHANGED = None, "unchanged"
@@ -62,7 +62,7 @@ def pods(letters: str) -> dict[int, Pod]:
     ],
 )
 def test_a_switch_reaches_one_pod(template, partition, running, ordinal, release, wanted, deletes):
-    found = switch(stateful_set(template, partition), pods(running), ordinal, RELEASES[release])
+    found = plan_switch(stateful_set(template, partition), pods(running), ordinal, RELEASES[release])
     assert found.delete == (pods(running)[ordinal] if deletes else None)
     if wanted == UNCHANGED:
         assert found.changes is None
@@ -75,9 +75,9 @@ def test_a_switch_reaches_one_pod(template, partition, running, ordinal, release
 
 def test_a_switch_is_refused_when_it_would_reach_other_pods_or_none():
     with pytest.raises(SafetyRefused, match="dwd-2 would be replaced together with dwd-1"):
-        switch(stateful_set("o", 0), pods("ooo"), 1, RELEASES["N"])
+        plan_switch(stateful_set("o", 0), pods("ooo"), 1, RELEASES["N"])
     with pytest.raises(NotFound, match="dwd-3 has no pod"):
-        switch(stateful_set("o", 0), pods("ooo"), 3, RELEASES["N"])
+        plan_switch(stateful_set("o", 0), pods("ooo"), 3, RELEASES["N"])
 
 
 @pytest.mark.parametrize(

@@ -27,7 +27,7 @@ from dwd.meta.core.migrations.commands import CountRows, GetLedger, Ledger, SetV
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.versions import NEWEST, OLDEST, Versions
 from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
-from dwd.meta.records import numbered
+from dwd.meta.records import zero_padded_name
 from dwd.meta.store.dry_run import DryRunResult
 from tests.migrations.populations import put
 from tests.support.fakes.job_cluster import JobCluster, JobNode
@@ -80,7 +80,7 @@ class World:
             self.announce(node, self.known.newest)
         if self.phase is not None:
             upgrade = Upgrade(number=1, order=UpgradeSpec(target="9.0.0"), source="8.0.0", phase=self.phase)
-            self.send(CONTROL_GROUP, SetRecord(path=f"{UPGRADES}/{numbered(1)}", body=to_json(upgrade)))
+            self.send(CONTROL_GROUP, SetRecord(path=f"{UPGRADES}/{zero_padded_name(1)}", body=to_json(upgrade)))
 
     def announce(self, node: int, newest: int) -> None:
         addresses = NodeAddresses(grpc="", s3="", admin="")

@@ -14,7 +14,7 @@ import pytest
 
 from dwd.base.errors import Busy, NoSpace
 from dwd.features.upgrade.offline import images as module
-from dwd.features.upgrade.offline.images import Images, imaging, sweep
+from dwd.features.upgrade.offline.images import Images, open_image_directory, remove_stale_images
 from tests.unit.features.upgrade.offline.samples import run
 
 
@@ -35,8 +35,8 @@ def test_image_is_whole_when_the_daemon_writes_and_checkpoints_meanwhile(
         daemon.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
         daemon.execute("INSERT INTO first VALUES (1)")
         monkeypatch.setattr(Images, "_take", take_and_write)
-        with imaging(tmp_path / "images") as images:
-            assert run(images.of_database(tmp_path / "live.db", "image.db"), "SELECT n FROM first") == [(1,)]
+        with open_image_directory(tmp_path / "images") as images:
+            assert run(images.snapshot_database(tmp_path / "live.db", "image.db"), "SELECT n FROM first") == [(1,)]
 
 
 def test_budget_binds_copies_but_not_shared_blocks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -49,36 +49,36 @@ def test_budget_binds_copies_but_not_shared_blocks(tmp_path: Path, monkeypatch: 
     (original := tmp_path / "file").write_bytes(b"123456")
     monkeypatch.setattr(module, "COPY_BYTES_MAX", 10)
     monkeypatch.setattr(fcntl, "ioctl", cannot_share)
-    with imaging(tmp_path / "images") as images:
-        assert images.of_file(original, "a").read_bytes() == b"123456"
+    with open_image_directory(tmp_path / "images") as images:
+        assert images.snapshot_file(original, "a").read_bytes() == b"123456"
         with pytest.raises(NoSpace, match="too_large"):
-            images.of_file(original, "b")
+            images.snapshot_file(original, "b")
         monkeypatch.setattr(fcntl, "ioctl", share)
-        assert images.of_file(original, "c").read_bytes() == b"123456"
+        assert images.snapshot_file(original, "c").read_bytes() == b"123456"
     monkeypatch.setattr(fcntl, "ioctl", cannot_share)
-    with imaging(tmp_path / "images", patient=True) as images:
-        assert images.of_file(original, "a").read_bytes() == images.of_file(original, "b").read_bytes()
+    with open_image_directory(tmp_path / "images", patient=True) as images:
+        assert images.snapshot_file(original, "a").read_bytes() == images.snapshot_file(original, "b").read_bytes()
 
 
 def test_images_go_when_their_maker_ends_or_was_killed(tmp_path: Path) -> None:
     (original := tmp_path / "file").write_bytes(b"1")
-    with imaging(tmp_path / "images") as images:
-        image = images.of_file(original, "a")
+    with open_image_directory(tmp_path / "images") as images:
+        image = images.snapshot_file(original, "a")
         shutil.copytree(tmp_path / "images", tmp_path / "killed")
-        with pytest.raises(Busy), imaging(tmp_path / "images"):
+        with pytest.raises(Busy), open_image_directory(tmp_path / "images"):
             pytest.fail("two at once")
         assert image.exists()
     assert not image.exists()
-    with imaging(tmp_path / "killed") as images:
+    with open_image_directory(tmp_path / "killed") as images:
         assert not list(images.directory.iterdir())
 
 
 def test_sweep_clears_what_a_killed_trial_left_and_spares_a_running_one(tmp_path: Path) -> None:
-    with imaging(tmp_path) as images:
+    with open_image_directory(tmp_path) as images:
         (image := images.directory / "image").touch()
-        sweep(tmp_path)
+        remove_stale_images(tmp_path)
         assert image.exists()
     images.directory.mkdir()
     image.touch()
-    sweep(tmp_path)
+    remove_stale_images(tmp_path)
     assert not image.exists()

@@ -18,7 +18,7 @@ from dwd.blocks.devices.marker import lock_directory
 from dwd.features.upgrade.offline import migrator
 from dwd.features.upgrade.offline.definitions import Catalogue, Reformatting, Way
 from dwd.features.upgrade.offline.history import MigrationHistory
-from dwd.features.upgrade.offline.images import imaging
+from dwd.features.upgrade.offline.images import open_image_directory
 from dwd.features.upgrade.offline.migrator import Direction, Migrator, Run, Store
 from dwd.runtime.files import Files
 from dwd.runtime.os_files import OsFiles
@@ -269,8 +269,8 @@ def test_binary_is_refused_when_it_lacks_a_migration_or_has_it_changed(machine: 
 
 def test_dry_run_counts_and_changes_nothing_when_the_daemon_has_the_store(machine: Machine) -> None:
     before = dump(machine.index.path)
-    with closing(lock_directory(machine.index.path.parent)), imaging(machine.root / "images") as images:
-        (tried,) = machine.migrator().rehearse([machine.index, machine.archive], NOW, images)
+    with closing(lock_directory(machine.index.path.parent)), open_image_directory(machine.root / "images") as images:
+        (tried,) = machine.migrator().dry_run([machine.index, machine.archive], NOW, images)
     assert (tried.direction, tried.target, tried.rows, tried.error) == (FORWARD, machine.index.path, ROWS, None)
     assert (dump(machine.index.path), machine.history.rows()) == (before, [])
 
@@ -278,5 +278,5 @@ def test_dry_run_counts_and_changes_nothing_when_the_daemon_has_the_store(machin
 def test_dry_run_fails_when_only_the_device_lacks_room(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
     device = machine.index.path.parent
     monkeypatch.setattr(OsFiles, "free_bytes", lambda _files, path: (0 if path == device else 1 << 40, 1 << 40))
-    with imaging(machine.root / "images") as images:
-        assert codes(machine.migrator().rehearse([machine.index], NOW, images)) == ["migration.no_space"]
+    with open_image_directory(machine.root / "images") as images:
+        assert codes(machine.migrator().dry_run([machine.index], NOW, images)) == ["migration.no_space"]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from dwd.base.errors import Conflict, InvalidArgument
-from dwd.features.upgrade.offline.settings_text import renamed
+from dwd.features.upgrade.offline.settings_text import rename_toml_keys
 
 NAMES = (("sql", "postgres"), ("tls.sql_key", "tls.postgres_key"))
 
@@ -23,9 +23,9 @@ NAMES = (("sql", "postgres"), ("tls.sql_key", "tls.postgres_key"))
 )
 def test_only_names_change_when_a_file_goes_forward_and_back(text: str) -> None:
     before, after = text.replace("@", "sql"), text.replace("@", "postgres")
-    assert renamed(before, NAMES) == after
-    assert renamed(after, NAMES) == after
-    assert renamed(after, [(new, former) for former, new in NAMES]) == before
+    assert rename_toml_keys(before, NAMES) == after
+    assert rename_toml_keys(after, NAMES) == after
+    assert rename_toml_keys(after, [(new, former) for former, new in NAMES]) == before
 
 
 @pytest.mark.parametrize(
@@ -34,4 +34,4 @@ def test_only_names_change_when_a_file_goes_forward_and_back(text: str) -> None:
 )
 def test_file_is_refused_when_its_names_cannot_be_changed(text: str, error: type[Exception]) -> None:
     with pytest.raises(error):
-        renamed(text, NAMES)
+        rename_toml_keys(text, NAMES)

@@ -24,7 +24,7 @@ class Machine:
     identity: Path
 
     def add(self, release: Release) -> None:
-        slot = self.release_dir.place(release)
+        slot = self.release_dir.locate_slot(release)
         slot.python.parent.mkdir(parents=True)
         slot.python.write_text(f'#!/bin/sh\nexec {sys.executable} -IS {SCRIPT} {slot.path} "$@"\n')
         slot.python.chmod(0o755)
@@ -39,10 +39,10 @@ class Machine:
     def behave(self, release: Release, behaviour: str) -> None:
         scratch = self.release_dir.root / "behaviour"
         scratch.write_text(behaviour)
-        scratch.replace(self.release_dir.place(release).path / "behaviour")
+        scratch.replace(self.release_dir.locate_slot(release).path / "behaviour")
 
     def answer(self, release: Release, command: str, document: object) -> None:
-        (self.release_dir.place(release).path / f"{command}.json").write_text(json.dumps(document))
+        (self.release_dir.locate_slot(release).path / f"{command}.json").write_text(json.dumps(document))
 
     def steps(self) -> list[str]:
         return [line.rpartition(" ")[0] for line in self._journal()]

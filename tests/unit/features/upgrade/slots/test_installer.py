@@ -235,7 +235,7 @@ def test_installation_leaves_nothing_when_the_disk_fills(publisher: Publisher, m
 
 
 def test_second_change_is_refused_while_one_runs(publisher: Publisher) -> None:
-    with ReleaseDirectory(publisher.slots).changing():
+    with ReleaseDirectory(publisher.slots).lock_for_change():
         assert publisher.refuses(publisher.pack()) == "slot.locked"
 
 
@@ -339,7 +339,7 @@ def test_prune_explains_each_slot_that_it_keeps(machine: Machine, node: tuple[ob
         "kept 2.0.0: newer than the active release",
     ]
     machine.link.write(ActivationRecord(release="2.0.0", previous="1.1.0"))
-    with in_use(machine.release_dir.place(OLD).path):
+    with in_use(machine.release_dir.locate_slot(OLD).path):
         assert slot("prune", *node)["kept"]["1.0.0"].startswith("a process is running from")
 
 

@@ -28,7 +28,7 @@ from dwd.meta.core.control.rows import ZERO_STAMP, Domain, Liveness, NodeAddress
 from dwd.net.keys.node_encryption import new_key_pair
 from dwd.net.pki import identity as identities
 from dwd.net.pki.authority import Authority, create_authority
-from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.pki.identity import Identity
 from dwd.net.rpc.channels import Channels
 from dwd.node.config.load import load
@@ -50,7 +50,7 @@ CLOCK = SystemClock()
 
 
 def credential(authority: Authority, node: NodeId) -> Credential:
-    asked = request_certificate()
+    asked = generate_key_and_csr()
     signed = authority.sign_node(asked.request, node, clock=CLOCK, lasting=timedelta(days=1))
     return Credential(cluster_id=CLUSTER, authority=authority.certificate, certificate=signed, key=asked.key)
 
@@ -167,7 +167,7 @@ async def test_expired_switch_is_not_sent(node: Node, monkeypatch: pytest.Monkey
 
 
 async def test_only_members_are_obeyed(node: Node) -> None:
-    own, asked = credential(node.authority, PEER), request_certificate()
+    own, asked = credential(node.authority, PEER), generate_key_and_csr()
     signed = node.authority.sign_operator(asked.request, "admin", clock=CLOCK, lasting=timedelta(days=1))
     stranger = replace(credential(create_authority(CLUSTER, clock=CLOCK), PEER), authority=own.authority)
     async with node.running():
@@ -189,7 +189,7 @@ async def test_supervisor_follows_when_the_daemon_changes_its_authority(
     renewed = credential(successor, OWN)
     async with node.running():
         own = identities.load(folder, clock=CLOCK)
-        own = identities.trust(folder, own, [node.authority.certificate, successor.certificate])
+        own = identities.set_trusted_authorities(folder, own, [node.authority.certificate, successor.certificate])
         identities.renew(folder, own, certificate=renewed.certificate, key=renewed.key, clock=CLOCK)
         switcher, seen = node.switcher(credential(successor, PEER)), None
         async with asyncio.timeout(PATIENCE_SECONDS):
@@ -201,7 +201,7 @@ async def test_supervisor_follows_when_the_daemon_changes_its_authority(
 async def test_supervisor_does_not_start_twice_or_on_a_guess(node: Node) -> None:
     with pytest.raises(InvalidArgument, match="no slot is active"):
         await node.supervise(None)
-    with node.machine.link.claimed(), pytest.raises(Conflict):
+    with node.machine.link.lock_for_writing(), pytest.raises(Conflict):
         await node.supervise(OLD)
     assert not node.machine.steps()
 
@@ -250,7 +250,7 @@ async def test_activation_examines_first_when_no_supervisor_runs(node: Node) -> 
 )
 async def test_setting_is_named_when_it_takes_the_port_of_the_supervisor(node: Node, text: str, name: str) -> None:
     node.config.write_text(text)
-    assert load(node.config, {}).bound[name].port == 7402, "a daemon without a supervisor may have it"
+    assert load(node.config, {}).listen_addresses[name].port == 7402, "a daemon without a supervisor may have it"
     told = f"{name}: .*:7402 is reserved for the supervisor.*use another port for {name}"
     with pytest.raises(SafetyRefused, match=told):
         await node.activate(OLD)

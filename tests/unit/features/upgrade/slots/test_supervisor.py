@@ -18,7 +18,7 @@ from dwd.base.releases import Release
 from dwd.features.upgrade.slots.core import activation as stint
 from dwd.features.upgrade.slots.core.activation import ActivationRecord, ActivationStatus
 from dwd.features.upgrade.slots.link import ActiveLink
-from dwd.features.upgrade.slots.release_directory import locked
+from dwd.features.upgrade.slots.release_directory import hold_flock
 from dwd.features.upgrade.slots.supervisor import Supervisor, Timeouts
 from dwd.runtime.clock import SystemClock
 from tests.support.fakes.waiting import until
@@ -149,7 +149,7 @@ async def test_node_goes_back_when_the_new_release_crashes_three_times(machine: 
 @pytest.mark.parametrize("behaviour", ["unready", "impersonated"])
 async def test_node_goes_back_when_the_new_daemon_itself_never_says_ready(machine: Machine, behaviour: str) -> None:
     machine.behave(NEW, behaviour)
-    machine.link.write(stint.ordered(ActivationRecord(release=str(OLD)), str(NEW), 1))
+    machine.link.write(stint.record_activation(ActivationRecord(release=str(OLD)), str(NEW), 1))
     async with supervising(machine) as supervisor:
         await until(lambda: f"1.1.0 {'went' if behaviour == 'unready' else behaviour}" in machine.steps())
         await leap(supervisor, LONG)
@@ -158,7 +158,7 @@ async def test_node_goes_back_when_the_new_daemon_itself_never_says_ready(machin
 
 
 async def test_release_on_probation_may_wait_for_its_cluster_when_it_was_ready_before(machine: Machine) -> None:
-    machine.link.write(stint.ordered(ActivationRecord(release=str(OLD)), str(NEW), 1))
+    machine.link.write(stint.record_activation(ActivationRecord(release=str(OLD)), str(NEW), 1))
     async with supervising(machine):
         await until(lambda: recorded(machine).was_ready)
     machine.behave(NEW, "unready")
@@ -169,7 +169,7 @@ async def test_release_on_probation_may_wait_for_its_cluster_when_it_was_ready_b
 
 
 async def test_crashes_only_restart_a_release_when_its_probation_is_over(machine: Machine) -> None:
-    machine.link.write(stint.ordered(ActivationRecord(release=str(OLD)), str(NEW), 1))
+    machine.link.write(stint.record_activation(ActivationRecord(release=str(OLD)), str(NEW), 1))
     async with supervising(machine) as supervisor:
         await serves(supervisor, NEW)
         await leap(supervisor, LONG)
@@ -179,7 +179,9 @@ async def test_crashes_only_restart_a_release_when_its_probation_is_over(machine
 
 
 async def test_probation_goes_on_when_the_supervisor_is_restarted(machine: Machine) -> None:
-    machine.link.write(replace(stint.ordered(ActivationRecord(release=str(OLD)), str(NEW), 1), strikes=1, crashes=1))
+    machine.link.write(
+        replace(stint.record_activation(ActivationRecord(release=str(OLD)), str(NEW), 1), strikes=1, crashes=1)
+    )
     for expected, crashes in ((NEW, 2), (OLD, 3)):
         async with supervising(machine) as supervisor:
             await serves(supervisor, NEW, crashes=crashes - 1)
@@ -189,7 +191,7 @@ async def test_probation_goes_on_when_the_supervisor_is_restarted(machine: Machi
 
 async def test_node_returns_to_the_new_release_when_the_old_one_refuses_the_data(machine: Machine) -> None:
     machine.behave(OLD, "crashing")
-    machine.link.write(replace(stint.ordered(ActivationRecord(release=str(OLD)), str(NEW), 1), strikes=2))
+    machine.link.write(replace(stint.record_activation(ActivationRecord(release=str(OLD)), str(NEW), 1), strikes=2))
     async with supervising(machine) as supervisor:
         await serves(supervisor, NEW)
         os.kill(machine.pid(), signal.SIGKILL)
@@ -235,7 +237,7 @@ async def test_order_changes_nothing_when_it_cannot_be_kept(machine: Machine, mo
 
 async def test_node_goes_back_although_its_disk_is_full(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
     machine.behave(NEW, "crashing")
-    machine.link.write(replace(stint.ordered(ActivationRecord(release=str(OLD)), str(NEW), 1), strikes=2))
+    machine.link.write(replace(stint.record_activation(ActivationRecord(release=str(OLD)), str(NEW), 1), strikes=2))
     monkeypatch.setattr(ActiveLink, "write", disk_full)
     async with supervising(machine) as supervisor:
         await serves(supervisor, OLD, crashes=1)
@@ -253,7 +255,7 @@ async def test_slot_cannot_be_removed_while_its_daemon_runs(machine: Machine) ->
 
 
 async def test_daemon_starts_although_a_stranger_has_locked_its_slot(machine: Machine) -> None:
-    with locked(machine.release_dir.slot(OLD).path, fcntl.LOCK_EX):
+    with hold_flock(machine.release_dir.slot(OLD).path, fcntl.LOCK_EX):
         async with supervising(machine) as supervisor:
             await until(lambda: supervisor.look().ready or supervisor.look().crashes > 0)
             assert supervisor.look().ready

@@ -9,8 +9,8 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 from dwd.features.alerting.channels.core import message_text
 from dwd.features.alerting.channels.core.channel import Secrets
-from dwd.features.alerting.channels.core.exchange import Request, encoded
-from dwd.features.alerting.channels.core.message_text import fitted
+from dwd.features.alerting.channels.core.exchange import Request, encode_json
+from dwd.features.alerting.channels.core.message_text import fit_text
 from dwd.features.alerting.channels.core.notification import Action, Notification
 from dwd.features.alerting.core.rule import Severity
 
@@ -28,26 +28,26 @@ _FENCED = "```\n{}\n```"
 def request(secrets: Secrets, notification: Notification) -> Request:
     colours = {Action.TRIGGER: _COLOURS[notification.severity], Action.RESOLVE: _GREEN}
     embed: dict[str, object] = {
-        "title": fitted(message_text.headline(notification), TITLE_MAX, _ESCAPES),
+        "title": fit_text(message_text.headline(notification), TITLE_MAX, _ESCAPES),
         "color": colours.get(notification.action, _GREY),
-        "footer": {"text": fitted(message_text.origin(notification), FOOTER_MAX)},
+        "footer": {"text": fit_text(message_text.origin(notification), FOOTER_MAX)},
     }
     if details := message_text.details_without_files(notification):
-        embed["description"] = fitted(details, DESCRIPTION_MAX, _ESCAPES)
+        embed["description"] = fit_text(details, DESCRIPTION_MAX, _ESCAPES)
     if command := message_text.command_of(notification):
         embed["fields"] = [{"name": "Run", "value": _format_command(command)}]
     return Request(
         url=_add_wait_parameter(secrets.url),
-        body=encoded({"embeds": [embed], "allowed_mentions": {"parse": []}}),
-        confirms=lambda answer: answer.member("id") is not None,
+        body=encode_json({"embeds": [embed], "allowed_mentions": {"parse": []}}),
+        confirms=lambda answer: answer.json_field("id") is not None,
     )
 
 
 def _format_command(command: str) -> str:
     """Formats a command as a code block. One with a backtick is escaped instead, because it could end the block."""
     if "`" in command:
-        return fitted(command, FIELD_MAX, _ESCAPES)
-    return _FENCED.format(fitted(command, FIELD_MAX - len(_FENCED)))
+        return fit_text(command, FIELD_MAX, _ESCAPES)
+    return _FENCED.format(fit_text(command, FIELD_MAX - len(_FENCED)))
 
 
 def _add_wait_parameter(url: str) -> str:

@@ -13,7 +13,7 @@ from email.policy import SMTP
 
 from dwd.features.alerting.channels.core import message_text
 from dwd.features.alerting.channels.core.channel import Mail
-from dwd.features.alerting.channels.core.message_text import fitted
+from dwd.features.alerting.channels.core.message_text import fit_text
 from dwd.features.alerting.channels.core.notification import Notification
 
 SUBJECT_MAX = 200
@@ -31,7 +31,7 @@ def build_email(mail: Mail, notification: Notification) -> bytes:
     message = EmailMessage(_POLICY)
     message["From"], message["To"] = mail.sender, ", ".join(mail.recipients)
     # "=?" begins an encoded word, which could hide a line break.
-    message["Subject"] = fitted(message_text.headline(notification), SUBJECT_MAX).replace("=?", "= ?")
+    message["Subject"] = fit_text(message_text.headline(notification), SUBJECT_MAX).replace("=?", "= ?")
     message["Date"] = datetime.fromtimestamp(notification.at_unix_ms // 1000, UTC)
     message["Message-ID"] = message_id("message", notification.delivery_id)
     message["References"] = message_id("incident", notification.dedup_key)
@@ -43,7 +43,7 @@ def build_email(mail: Mail, notification: Notification) -> bytes:
         message_text.details(notification),
         f"-- \n{message_text.origin(notification)}\n",
     )
-    message.set_content(fitted("\n\n".join(filter(None, parts)), BODY_MAX))
+    message.set_content(fit_text("\n\n".join(filter(None, parts)), BODY_MAX))
     for attachment in notification.attachments:
         main, _, sub = attachment.media_type.partition(";")[0].partition("/")
         name = re.sub(r"[^A-Za-z0-9._-]", "_", attachment.name)

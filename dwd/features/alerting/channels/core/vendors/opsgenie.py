@@ -12,8 +12,8 @@ from urllib.parse import quote
 
 from dwd.features.alerting.channels.core import message_text
 from dwd.features.alerting.channels.core.channel import Channel, Secrets
-from dwd.features.alerting.channels.core.exchange import Request, encoded
-from dwd.features.alerting.channels.core.message_text import fitted, one_line
+from dwd.features.alerting.channels.core.exchange import Request, encode_json
+from dwd.features.alerting.channels.core.message_text import fit_text, one_line
 from dwd.features.alerting.channels.core.notification import Action, Notification
 
 ENDPOINT = "https://api.opsgenie.com"
@@ -41,7 +41,9 @@ def request(channel: Channel, secrets: Secrets, notification: Notification) -> R
     if verb is None:
         return _build_request(channel, secrets, "/v2/alerts", _build_alert(channel, notification))
     path = f"/v2/alerts/{_make_alias(notification.dedup_key)}/{verb}?identifierType=alias"
-    return _build_request(channel, secrets, path, {"source": "dwd", "user": fitted(notification.by or "dwd", USER_MAX)})
+    return _build_request(
+        channel, secrets, path, {"source": "dwd", "user": fit_text(notification.by or "dwd", USER_MAX)}
+    )
 
 
 def heartbeat(channel: Channel, secrets: Secrets) -> Request:
@@ -51,30 +53,32 @@ def heartbeat(channel: Channel, secrets: Secrets) -> Request:
 def _build_request(channel: Channel, secrets: Secrets, path: str, document: object) -> Request:
     return Request(
         url=channel.endpoint + path,
-        body=encoded(document),
+        body=encode_json(document),
         headers={"Authorization": f"GenieKey {secrets.key}"},
-        confirms=lambda answer: answer.status == 202 and bool(answer.member("requestId") or answer.member("result")),
+        confirms=lambda answer: (
+            answer.status == 202 and bool(answer.json_field("requestId") or answer.json_field("result"))
+        ),
     )
 
 
 def _build_alert(channel: Channel, notification: Notification) -> dict[str, object]:
     genie, severity = channel.genie, notification.severity.name.lower()
     labels = sorted(notification.labels.items())[:LABELS_MAX]
-    tags = dict.fromkeys(fitted(tag, TAG_MAX, _HTML) for tag in (*genie.tags, "dwd", *map(":".join, labels)))
-    details = {fitted(name, LABEL_MAX, _HTML): fitted(value, LABEL_MAX, _HTML) for name, value in labels}
+    tags = dict.fromkeys(fit_text(tag, TAG_MAX, _HTML) for tag in (*genie.tags, "dwd", *map(":".join, labels)))
+    details = {fit_text(name, LABEL_MAX, _HTML): fit_text(value, LABEL_MAX, _HTML) for name, value in labels}
     description = message_text.details_without_files(notification)
     if notification.command:
-        details["command"] = fitted(notification.command, COMMAND_MAX, _HTML)
+        details["command"] = fit_text(notification.command, COMMAND_MAX, _HTML)
         description = f"Run: {notification.command}\n\n{description}"
     responders = [{"type": "team", "name": name} for name in genie.teams]
     return {
-        "message": fitted(one_line(notification.title), MESSAGE_MAX, _HTML),
+        "message": fit_text(one_line(notification.title), MESSAGE_MAX, _HTML),
         "alias": _make_alias(notification.dedup_key),
-        "description": fitted(description, DESCRIPTION_MAX, _HTML),
+        "description": fit_text(description, DESCRIPTION_MAX, _HTML),
         "responders": responders + [{"type": "schedule", "name": name} for name in genie.schedules],
         "tags": list(tags)[:TAGS_MAX],
         "details": details,
-        "entity": fitted(f"dwd cluster {one_line(notification.cluster)}", ENTITY_MAX, _HTML),
+        "entity": fit_text(f"dwd cluster {one_line(notification.cluster)}", ENTITY_MAX, _HTML),
         "source": "dwd",
         "priority": "P5" if notification.action is Action.MESSAGE else {**PRIORITIES, **genie.priorities}[severity],
     }

@@ -10,8 +10,8 @@ import hashlib
 from dwd.base.units import format_instant
 from dwd.features.alerting.channels.core import message_text
 from dwd.features.alerting.channels.core.channel import Channel, Secrets
-from dwd.features.alerting.channels.core.exchange import Request, encoded
-from dwd.features.alerting.channels.core.message_text import fitted, one_line
+from dwd.features.alerting.channels.core.exchange import Request, encode_json
+from dwd.features.alerting.channels.core.message_text import fit_text, one_line
 from dwd.features.alerting.channels.core.notification import Action, Notification
 
 ENDPOINT = "https://events.pagerduty.com"
@@ -35,21 +35,21 @@ def request(channel: Channel, secrets: Secrets, notification: Notification) -> R
         event |= {"client": "dwd", "payload": _build_payload(notification) | _build_routing_fields(notification)}
     return Request(
         url=channel.endpoint + path,
-        body=encoded(event),
-        confirms=lambda answer: answer.status == 202 and answer.member("status") == "success",
+        body=encode_json(event),
+        confirms=lambda answer: answer.status == 202 and answer.json_field("status") == "success",
     )
 
 
 def _build_payload(notification: Notification) -> dict[str, object]:
     labels = sorted(notification.labels.items())[:LABELS_MAX]
     details = {
-        "command": fitted(notification.command, DETAILS_MAX),
-        "details": fitted(message_text.details_without_files(notification), DETAILS_MAX),
-        "labels": {fitted(name, NAME_MAX): fitted(value, NAME_MAX) for name, value in labels},
+        "command": fit_text(notification.command, DETAILS_MAX),
+        "details": fit_text(message_text.details_without_files(notification), DETAILS_MAX),
+        "labels": {fit_text(name, NAME_MAX): fit_text(value, NAME_MAX) for name, value in labels},
     }
     return {
-        "summary": fitted(one_line(notification.title), SUMMARY_MAX),
-        "source": fitted(f"dwd cluster {one_line(notification.cluster)}", NAME_MAX),
+        "summary": fit_text(one_line(notification.title), SUMMARY_MAX),
+        "source": fit_text(f"dwd cluster {one_line(notification.cluster)}", NAME_MAX),
         "timestamp": format_instant(notification.at_unix_ms),
         "custom_details": {name: value for name, value in details.items() if value},
     }
@@ -62,9 +62,9 @@ def _build_routing_fields(notification: Notification) -> dict[str, object]:
         "class": notification.alerts[0].rule if notification.alerts else "",
         "component": notification.labels.get("node", ""),
     }
-    return {name: fitted(value, NAME_MAX) for name, value in fields.items() if value}
+    return {name: fit_text(value, NAME_MAX) for name, value in fields.items() if value}
 
 
 def _fit_dedup_key(key: str) -> str:
     """Returns the key, or its hash if it does not fit. Truncating it could merge two incidents."""
-    return key if fitted(key, NAME_MAX) == key else hashlib.sha256(key.encode(errors="replace")).hexdigest()
+    return key if fit_text(key, NAME_MAX) == key else hashlib.sha256(key.encode(errors="replace")).hexdigest()

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from dwd.features.alerting.channels.core import message_text
 from dwd.features.alerting.channels.core.channel import Secrets
-from dwd.features.alerting.channels.core.exchange import Request, encoded
-from dwd.features.alerting.channels.core.message_text import fitted
+from dwd.features.alerting.channels.core.exchange import Request, encode_json
+from dwd.features.alerting.channels.core.message_text import fit_text
 from dwd.features.alerting.channels.core.notification import Notification
 
 HEADER_MAX = 150
@@ -26,22 +26,22 @@ def request(secrets: Secrets, notification: Notification) -> Request:
         blocks.append({"type": "section", "text": _format_command(command)})
     blocks.append({"type": "context", "elements": [_format_plain(message_text.origin(notification), TEXT_MAX)]})
     message = {
-        "text": fitted(headline, TEXT_MAX, _ESCAPES),
+        "text": fit_text(headline, TEXT_MAX, _ESCAPES),
         "mrkdwn": False,
         "unfurl_links": False,
         "unfurl_media": False,
         "blocks": blocks,
     }
-    return Request(url=secrets.url, body=encoded(message), confirms=lambda answer: answer.body.strip() == b"ok")
+    return Request(url=secrets.url, body=encode_json(message), confirms=lambda answer: answer.body.strip() == b"ok")
 
 
 def _format_plain(text: str, bytes_max: int) -> dict[str, object]:
-    return {"type": "plain_text", "text": fitted(text, bytes_max, _ESCAPES), "emoji": False}
+    return {"type": "plain_text", "text": fit_text(text, bytes_max, _ESCAPES), "emoji": False}
 
 
 def _format_command(command: str) -> dict[str, object]:
     """Formats a command as code, or as plain text if it has a backtick, which Slack cannot escape."""
     if "`" in command:
         return _format_plain(command, TEXT_MAX)
-    code = fitted(command, TEXT_MAX - 2 * len(_FENCE), _ESCAPES)
+    code = fit_text(command, TEXT_MAX - 2 * len(_FENCE), _ESCAPES)
     return {"type": "mrkdwn", "text": f"{_FENCE}{code}{_FENCE}", "verbatim": True}

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from dwd.features.alerting.channels.core import message_text
 from dwd.features.alerting.channels.core.channel import Secrets
-from dwd.features.alerting.channels.core.exchange import Answer, Request, encoded
-from dwd.features.alerting.channels.core.message_text import fitted
+from dwd.features.alerting.channels.core.exchange import Answer, Request, encode_json
+from dwd.features.alerting.channels.core.message_text import fit_text
 from dwd.features.alerting.channels.core.notification import Action, Notification
 from dwd.features.alerting.core.rule import Severity
 
@@ -23,7 +23,7 @@ def request(secrets: Secrets, notification: Notification) -> Request:
     body = [_make_line(message_text.headline(notification), size="Medium", weight="Bolder", color=colour or "Default")]
     bytes_left = DETAILS_MAX
     for text in filter(str.strip, message_text.details_without_files(notification).splitlines()):
-        bytes_left -= len(encoded(line := _make_line(text)))
+        bytes_left -= len(encode_json(line := _make_line(text)))
         body.append(line if bytes_left >= 0 else _make_line(message_text.ELLIPSIS))
         if bytes_left < 0:
             break
@@ -34,7 +34,7 @@ def request(secrets: Secrets, notification: Notification) -> Request:
     attachment = {"contentType": "application/vnd.microsoft.card.adaptive", "contentUrl": None, "content": card}
     return Request(
         url=secrets.url,
-        body=encoded({"type": "message", "attachments": [attachment]}),
+        body=encode_json({"type": "message", "attachments": [attachment]}),
         confirms=_is_confirmed,
     )
 
@@ -46,4 +46,4 @@ def _is_confirmed(answer: Answer) -> bool:
 
 
 def _make_line(text: str, **style: object) -> dict[str, object]:
-    return {"type": "RichTextBlock", "inlines": [{"type": "TextRun", "text": fitted(text, LINE_MAX), **style}]}
+    return {"type": "RichTextBlock", "inlines": [{"type": "TextRun", "text": fit_text(text, LINE_MAX), **style}]}

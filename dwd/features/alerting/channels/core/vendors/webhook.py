@@ -14,7 +14,7 @@ from urllib.parse import quote
 
 from dwd.base.units import format_instant
 from dwd.features.alerting.channels.core.channel import Secrets
-from dwd.features.alerting.channels.core.exchange import Request, encoded
+from dwd.features.alerting.channels.core.exchange import Request, encode_json
 from dwd.features.alerting.channels.core.notification import Notification
 
 VERSION = 1
@@ -22,7 +22,7 @@ ALERTS_MAX = 1_000
 
 
 def request(secrets: Secrets, notification: Notification, now_unix_ms: int) -> Request:
-    body = encoded(_build_document(notification))
+    body = encode_json(_build_document(notification))
     headers = {"X-Dwd-Delivery": quote(notification.delivery_id, errors="replace")}
     if secrets.key:
         seconds = now_unix_ms // 1000

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tree import function_name, nodes
+from dwd.features.sql.guard.tree import function_name, walk_nodes
 from dwd.features.sql.worker.postgres.translation.arrays import require_one_dimension
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported
 from dwd.features.sql.worker.postgres.translation.macros import as_numeric, call_macro
 from dwd.features.sql.worker.postgres.translation.rounding import may_repeat
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, copied, digits_of, fill
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, copy_tree, digits_of, fill
 
 _LOW_DIGITS: LiteralString = "$1 % 100000000000000"
 """Keeps a value's lowest 14 digits, so that the sum of ten billion squares fits into a HUGEINT."""
@@ -32,7 +32,9 @@ def _translate_collection(context: Context, value: Node, *separator: Node) -> No
     rest = (constant("") if context.is_null(part) else part for part in separator)
     node = call(context.node["function_name"], value, *rest, like=context.node)
     if node.get("distinct") and node["class"] == "FUNCTION" and not _orders(node) and value["class"] != "CONSTANT":
-        if any(part.get("distinct") and _orders(part) for part in nodes(value)):  # each level would double the query
+        if any(
+            part.get("distinct") and _orders(part) for part in walk_nodes(value)
+        ):  # each level would double the query
             raise unsupported("nesting aggregates with DISTINCT", "give the outer one an ORDER BY")
         order = {"type": "ASCENDING", "null_order": "ORDER_DEFAULT", "expression": value}
         node["order_bys"] = {"type": "ORDER_MODIFIER", "orders": [order]}
@@ -50,7 +52,7 @@ def _translate_mode(context: Context) -> Node | None:
     """Translates mode() so that, as in PostgreSQL, the first value in sort order wins a tie."""
     if len(orders := _orders(context.node)) != 1:
         return None
-    values = call("list", copied(orders[0]["expression"]), like=context.node)
+    values = call("list", copy_tree(orders[0]["expression"]), like=context.node)
     return call("list_mode", call("list_reverse_sort" if orders[0]["type"] == "DESCENDING" else "list_sort", values))
 
 
@@ -70,7 +72,7 @@ def _sum_numerics(context: Context, value: Node) -> Node:
     name, like = f"f{context.node['function_name'].lower()}", context.node
     if not _may_split(context):
         return as_numeric(call(name, value, like=like))
-    size = copied(call(name[1:], call("abs", value), like=like))
+    size = copy_tree(call(name[1:], call("abs", value), like=like))
     return call_macro(context, "#total", call(name, value, like=like), size)
 
 
@@ -83,7 +85,7 @@ def _translate_variance(context: Context, value: Node) -> Node | None:
     units = cast(units, "HUGEINT")
     low = fill(_LOW_DIGITS, units)  # digits that all values share do not affect the variance
     parts = ("count", value), ("sum", low), ("sum", fill("$1 * $1", low)), ("min", units), ("max", units)
-    *sums, least, greatest = (copied(call(*part, like=context.node)) for part in parts)
+    *sums, least, greatest = (copy_tree(call(*part, like=context.node)) for part in parts)
     is_exact = fill(_SAME_HIGH_DIGITS, least, greatest)
     variance = fill(_VARIANCE, *sums, is_exact, constant(int("pop" not in name)), constant(100**scale))
     return as_numeric(fill("coalesce($1, $2)", variance if "var" in name else call("sqrt", variance), context.node))

@@ -6,9 +6,9 @@ from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import function_name
-from dwd.features.sql.worker.postgres.translation.casts import significant, whole
-from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template
-from dwd.features.sql.worker.postgres.translation.literals import typed
+from dwd.features.sql.worker.postgres.translation.casts import format_significant, round_to_whole
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template_rule
+from dwd.features.sql.worker.postgres.translation.literals import coerce_untyped
 from dwd.features.sql.worker.postgres.translation.macros import as_numeric, call_macro
 from dwd.features.sql.worker.postgres.translation.rounding import as_float, round_digits
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE
@@ -74,7 +74,7 @@ def _as_double(context: Context, value: Node) -> Node:
 
 
 def _truncate_quotient(context: Context, dividend: Node, divisor: Node) -> Node:
-    return whole(context, "trunc", fill("$1 / $2", dividend, divisor))
+    return round_to_whole(context, "trunc", fill("$1 / $2", dividend, divisor))
 
 
 def _translate_div(context: Context, *given: Node) -> Node:
@@ -97,22 +97,22 @@ def _coerce(context: Context, node: Node, other: Node) -> Node:
     kind = context.kind(other)
     target = "DECIMAL(18,3)" if kind in {"decimal", "numeric"} else context.type_of(other)
     if kind in _NUMBERS:
-        return cast(node, target) if is_unbound else typed(context, node, target)
+        return cast(node, target) if is_unbound else coerce_untyped(context, node, target)
     is_difference = function_name(context.node) == "-" and kind in {"date", "timestamp", "timestamptz"}
-    return typed(context, node, target) if is_difference else node
+    return coerce_untyped(context, node, target) if is_difference else node
 
 
 def _round_to_integer(context: Context, value: Node) -> Node:
-    return as_kind("decimal", cast(whole(context, function_name(context.node), value), "BIGINT"))
+    return as_kind("decimal", cast(round_to_whole(context, function_name(context.node), value), "BIGINT"))
 
 
 def _round_to_digits(context: Context, value: Node, digits: Node) -> Node:
     name, scale = function_name(context.node), int(literal_of(digits, "INTEGER") or -1)
     if context.kind(value) == "numeric" and digits["class"] not in {"CONSTANT", "PARAMETER"}:
         unit = fill("pow(10, $1)", digits)
-        return as_numeric(fill("$1 / $2", whole(context, name, fill("$1 * $2", value, unit)), unit))
+        return as_numeric(fill("$1 / $2", round_to_whole(context, name, fill("$1 * $2", value, unit)), unit))
     if context.kind(value) == "numeric" and 0 <= scale <= _QUICK_SCALE_MAX:
-        units = whole(context, name, fill("$1 * $2", value, constant(10**scale)))
+        units = round_to_whole(context, name, fill("$1 * $2", value, constant(10**scale)))
         target = f"DECIMAL(38,{scale})"
         quick = cast(fill("$1 / $2", units, constant(10**scale)), target)
         large = cast(cast(round_digits(context, value), "VARCHAR"), target)
@@ -120,7 +120,7 @@ def _round_to_digits(context: Context, value: Node, digits: Node) -> Node:
     if context.kind(value) == "numeric":
         known = given if isinstance(given := context.value(digits), int) else int(literal_of(digits, "INTEGER") or 0)
         places = min(max(known, 0) + 15, max(known, 22), 37)  # room for the digits that decide the rounding
-        value = cast(significant(context, value, max(known, 0)), f"DECIMAL(38,{places})")
+        value = cast(format_significant(context, value, max(known, 0)), f"DECIMAL(38,{places})")
     if not 0 <= scale < FREE_SCALE:
         return as_kind("decimal", call(name, value, digits))
     return cast(call(name, value, digits), f"DECIMAL(38,{scale})")
@@ -134,12 +134,12 @@ def _check_power(context: Context, *given: Node) -> Node:
 
 
 RULES: Rules = {
-    "-(time, time)": template("(DATE '2000-01-01' + $1) - (DATE '2000-01-01' + $2)"),
-    "*(int, interval)": template("$1::DOUBLE * $2"),  # DuckDB would cast the factor to 32 bits
+    "-(time, time)": template_rule("(DATE '2000-01-01' + $1) - (DATE '2000-01-01' + $2)"),
+    "*(int, interval)": template_rule("$1::DOUBLE * $2"),  # DuckDB would cast the factor to 32 bits
     "+ - * / % mod(_, _)": _translate_operator,
     "log(int|decimal|numeric, int|decimal|numeric)": lambda context, *_: as_numeric(context.node),
     "div(_, _)": _translate_div,
-    "round(float|real)": template("if(abs($1 - trunc($1)) = 0.5, round($1::DOUBLE / 2) * 2, round($1::DOUBLE))"),
+    "round(float|real)": template_rule("if(abs($1 - trunc($1)) = 0.5, round($1::DOUBLE / 2) * 2, round($1::DOUBLE))"),
     "round trunc floor ceil ceiling(numeric)": _round_to_integer,
     "round trunc floor ceil ceiling(int)": lambda context, _: as_kind("decimal", context.node),
     "sign(_)": lambda context, _: as_kind("decimal", context.node),

@@ -6,14 +6,14 @@ from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments, function_name
-from dwd.features.sql.worker.postgres.translation.context import Context, Rules, template, unsupported
-from dwd.features.sql.worker.postgres.translation.literals import array, typed
-from dwd.features.sql.worker.postgres.translation.text_forms import element_of, for_each, output
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules, template_rule, unsupported
+from dwd.features.sql.worker.postgres.translation.literals import build_typed_array, coerce_untyped
+from dwd.features.sql.worker.postgres.translation.text_forms import element_variable, for_each, format_as_text
 from dwd.features.sql.worker.postgres.translation.times import as_instant
 from dwd.features.sql.worker.syntax.expressions import call, constant, fill, literal_of
 
 
-def subquery(context: Context, node: Node) -> None:
+def translate_any_array(context: Context, node: Node) -> None:
     """Translates `x = ANY(array)` and similar forms, which the parser writes as a subquery over unnest."""
     unnest = node["subquery"]["node"].get("select_list", [{}])[0]
     if "child" not in node or function_name(unnest) != "unnest" or "query_location" in unnest:
@@ -23,13 +23,17 @@ def subquery(context: Context, node: Node) -> None:
     texts = [item for item in value if isinstance(item, str | None)] if isinstance(value, tuple) else []
     if isinstance(value, str) or any(texts):
         element = context.type_of(node["child"]) or "VARCHAR"
-        given = array(context, texts, element, given) if texts else typed(context, given, f"{element}[]")
+        given = (
+            build_typed_array(context, texts, element, given)
+            if texts
+            else coerce_untyped(context, given, f"{element}[]")
+        )
         unnest["arguments"] = [{"expression": given}]
     elif value is None and not context.is_filter() and not _is_constructor(context, given):
         unnest["arguments"] = [{"expression": fill("coalesce($1, [NULL])", given)}]
 
 
-def constructor(context: Context, node: Node) -> None:
+def check_array_constructor(context: Context, node: Node) -> None:
     for element in node.get("children", [])[:1]:
         require_one_dimension(context, element)
 
@@ -43,7 +47,7 @@ def require_one_dimension(context: Context, element: Node) -> None:
         raise unsupported("an array of several dimensions", "[[1], [2]] and list() make lists of lists, sent as JSON")
 
 
-def subscript(context: Context, node: Node) -> Node | None:
+def translate_subscript(context: Context, node: Node) -> Node | None:
     """Translates a subscript so that negative indexes do not count from the end.
 
     A subscript of a call, such as split(key, '/')[-1], is DuckDB syntax and keeps its meaning.
@@ -68,7 +72,10 @@ def _is_constructor(context: Context, node: Node) -> bool:
 
 
 def _unify_types(context: Context, left: Node, right: Node) -> list[Node]:
-    return [typed(context, left, context.type_of(right)), typed(context, right, context.type_of(left))]
+    return [
+        coerce_untyped(context, left, context.type_of(right)),
+        coerce_untyped(context, right, context.type_of(left)),
+    ]
 
 
 def _concatenate(context: Context, *given: Node) -> Node:
@@ -87,7 +94,12 @@ def _translate_contains(context: Context, *given: Node) -> Node:
 
 def _join_elements(context: Context, given: Node, separator: Node, null: Node | None = None) -> Node:
     texts = for_each(
-        given, fill("coalesce($1, $2)", output(context, element_of(context.type_of(given))), null or constant(None))
+        given,
+        fill(
+            "coalesce($1, $2)",
+            format_as_text(context, element_variable(context.type_of(given))),
+            null or constant(None),
+        ),
     )
     sql: LiteralString = """array_to_string(list_filter($1, lambda "#text": "#text" IS NOT NULL), $2)"""
     return fill(sql, texts, separator)
@@ -109,11 +121,13 @@ RULES: Rules = {
     "|| array_cat(_, array)": _concatenate,
     "@> <@(array|text, array|text)": _translate_contains,
     "&&(array|text, array|text)": lambda context, *given: call("list_has_any", *_unify_types(context, *given)),
-    "array_length(_, _)": template("nullif(array_length($1, $2), 0)::INT"),
-    "array_remove(_, _)": template('list_filter($1, lambda "#element": "#element" IS DISTINCT FROM $2)'),
-    "array_replace(_, _, _)": template('[if("#element" IS DISTINCT FROM $2, "#element", $3) FOR "#element" IN $1]'),
+    "array_length(_, _)": template_rule("nullif(array_length($1, $2), 0)::INT"),
+    "array_remove(_, _)": template_rule('list_filter($1, lambda "#element": "#element" IS DISTINCT FROM $2)'),
+    "array_replace(_, _, _)": template_rule(
+        '[if("#element" IS DISTINCT FROM $2, "#element", $3) FOR "#element" IN $1]'
+    ),
     "array_to_string(array, _, _?)": _join_elements,
-    "string_to_array(_, _)": template("""CASE WHEN $1 = '' THEN []
+    "string_to_array(_, _)": template_rule("""CASE WHEN $1 = '' THEN []
         ELSE string_split($1, CASE WHEN $2 IS NULL THEN '' WHEN $2 <> '' THEN $2 END) END"""),
     "generate_series(_, _, _?)": _translate_series,
 }

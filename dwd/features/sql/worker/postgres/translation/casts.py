@@ -9,10 +9,18 @@ from typing import LiteralString
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, branches, kind_of, unsupported
-from dwd.features.sql.worker.postgres.translation.literals import array, read
+from dwd.features.sql.worker.postgres.translation.literals import build_typed_array, parse_literal
 from dwd.features.sql.worker.postgres.translation.rounding import DIGITS, as_float, is_numeric, round_digits
-from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE, as_text, element_of, for_each
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, literal_of, unannotated
+from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE, as_text, element_variable, for_each
+from dwd.features.sql.worker.syntax.expressions import (
+    call,
+    cast,
+    constant,
+    digits_of,
+    fill,
+    literal_of,
+    strip_bound_type,
+)
 
 FREE_NUMERIC = f"DECIMAL(38,{FREE_SCALE})"
 _INTEGERS = frozenset({"smallint", "integer", "bigint", "int", "int2", "int4", "int8"})
@@ -99,7 +107,7 @@ def narrow_beside_real(context: Context, node: Node) -> None:
             operand.update(new)
 
 
-def significant(context: Context, node: Node, scale: int = 0) -> Node:
+def format_significant(context: Context, node: Node, scale: int = 0) -> Node:
     """Returns a floating-point number as text, without its last digits, which are rounding errors.
 
     A large amount keeps a 15th digit if `scale` decimals have room for it, so that it does not lose its cents.
@@ -110,15 +118,15 @@ def significant(context: Context, node: Node, scale: int = 0) -> Node:
     return call("printf", constant("%.6g" if context.kind(node) == "real" else "%.15g"), cast(node, "DOUBLE"))
 
 
-def whole(context: Context, name: str, node: Node) -> Node:
+def round_to_whole(context: Context, name: str, node: Node) -> Node:
     """Applies the function `name` (round, trunc, floor or ceil) to a `numeric`, after removing its rounding error."""
     return call(name, round_digits(context, node))
 
 
 def _to_scalar(context: Context, node: Node, name: str) -> Node | None:
     child = node["child"]
-    if (text := context.text(child)) is not None:
-        return read(context, text, "JSONB" if name == "jsonb" else context.type_of(node), child)
+    if (text := context.constant_text(child)) is not None:
+        return parse_literal(context, text, "JSONB" if name == "jsonb" else context.type_of(node), child)
     if name == "jsonb":
         return as_kind("jsonb", cast(child, "JSON"))
     if name == "bytea" and context.kind(child) == "text":
@@ -126,14 +134,14 @@ def _to_scalar(context: Context, node: Node, name: str) -> Node | None:
     if name in _INTEGERS | _MOMENTS and context.kind(child) == "text":
         return node | {"child": fill(_WHOLE if name in _INTEGERS else _ISO, child)}
     if name in _INTEGERS and context.kind(child) == "numeric":
-        return node | {"child": whole(context, "round", child)}
+        return node | {"child": round_to_whole(context, "round", child)}
     return None
 
 
 def _to_float(context: Context, child: Node, target: str) -> Node:
     """Casts to a float with a range check, because DuckDB would silently return zero or infinity."""
     child = as_float(context, child)
-    value, text = cast(child, target), context.text(child)
+    value, text = cast(child, target), context.constant_text(child)
     if text is None:
         is_safe = context.kind(child) != "text" and (context.type_of(child), target) != ("DOUBLE", "FLOAT")
     else:
@@ -143,9 +151,9 @@ def _to_float(context: Context, child: Node, target: str) -> Node:
 
 def _to_text(context: Context, child: Node, length: int, *, is_padded: bool) -> Node:
     """Casts to text. A char(n) loses its trailing spaces, which are restored only on output."""
-    if (known := context.text(child)) is not None:
+    if (known := context.constant_text(child)) is not None:
         known = known[: length or None]
-        text = context.string(known.rstrip(" ") if is_padded else known, child)
+        text = context.make_string(known.rstrip(" ") if is_padded else known, child)
     else:
         text = call("left", as_text(context, child), constant(length)) if length else as_text(context, child)
         text = call("rtrim", text, constant(" ")) if is_padded else text
@@ -157,11 +165,11 @@ def _to_numeric(context: Context, node: Node) -> Node | None:
     kind = context.kind(child)
     is_long_literal = kind == "float" and literal_of(child, "NUMERIC")
     scale = digits_of(context.type_of(node))[1] if kind == "numeric" else 0
-    digits = significant(context, child, scale) if kind in {"float", "real", "numeric"} else child
+    digits = format_significant(context, child, scale) if kind in {"float", "real", "numeric"} else child
     if node["type_expr"].get("children"):
         return None if digits is child else node | {"child": as_text(context, child) if is_long_literal else digits}
     if isinstance(value := context.value(child), str | Decimal):
-        return read(context, str(value), FREE_NUMERIC, child)
+        return parse_literal(context, str(value), FREE_NUMERIC, child)
     if context.is_null(child):
         return None
     if kind == "numeric" or is_long_literal or context.type_of(child).startswith("DECIMAL"):
@@ -175,7 +183,7 @@ def _to_numeric(context: Context, node: Node) -> Node | None:
 def _to_array(context: Context, node: Node) -> Node | None:
     """Applies the cast to each element, if DuckDB's own cast would differ."""
     child, element = node["child"], node["type_expr"]["children"][0]
-    scalar = unannotated(node) | {"type_expr": element}
+    scalar = strip_bound_type(node) | {"type_expr": element}
     null = scalar | {"child": constant(None)}
     null = translate_cast(context, null) or null
     value = context.value(child)
@@ -183,12 +191,14 @@ def _to_array(context: Context, node: Node) -> Node | None:
     if isinstance(value, str) or any(texts):
         name = context.type_of(null) or "VARCHAR"
         child = (
-            read(context, value, f"{name}[]", child) if isinstance(value, str) else array(context, texts, name, child)
+            parse_literal(context, value, f"{name}[]", child)
+            if isinstance(value, str)
+            else build_typed_array(context, texts, name, child)
         )
         if not element.get("children"):
             return child
     if context.kind(child) == "array" and '"NULL"' not in context.type_of(child):
-        variable = element_of(context.type_of(child))
+        variable = element_variable(context.type_of(child))
         converted = translate_cast(context, scalar | {"child": variable})
         if converted and not (converted.get("child") is variable and context.kind(converted) == "text"):
             return for_each(child, converted)

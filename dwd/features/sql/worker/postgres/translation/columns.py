@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections import Counter
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tokens import Kind, fold, tokens
-from dwd.features.sql.guard.tree import arguments, function_name, nodes
+from dwd.features.sql.guard.tokens import Kind, fold_case, tokenize
+from dwd.features.sql.guard.tree import arguments, function_name, walk_nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, unsupported
-from dwd.features.sql.worker.postgres.translation.literals import typed
-from dwd.features.sql.worker.postgres.translation.text_forms import is_whole_row, output
+from dwd.features.sql.worker.postgres.translation.literals import coerce_untyped
+from dwd.features.sql.worker.postgres.translation.text_forms import format_as_text, is_whole_row
 from dwd.features.sql.worker.syntax.expressions import constant, digits_of, fill, literal_of, operands, select
 from dwd.features.sql.worker.syntax.scopes import first_select, has_star, name_of, sort_keys
 
@@ -31,7 +31,7 @@ class ColumnNames:
 
     def __init__(self, context: Context, text: str) -> None:
         self._context = context
-        lexemes = list(tokens(text))
+        lexemes = list(tokenize(text))
         self._quoted = {token.text[1:-1].replace('""', '"') for token in lexemes if token.kind is Kind.QUOTED}
         self._words = {token.name for token in lexemes}
 
@@ -58,13 +58,13 @@ class ColumnNames:
                 ]
         names = [self._fold_unquoted(part.get("alias") or self._derive_name(part)[0]) for part in items]
         query["postgres_names"] = ["" if has_star(part) else name for part, name in zip(items, names, strict=True)]
-        counts, aliases = Counter(names), {fold(part.get("alias", "")) for part in items}
+        counts, aliases = Counter(names), {fold_case(part.get("alias", "")) for part in items}
         with_star = any(part["class"] == "STAR" for part in items)
         for index, (item, name) in enumerate(zip(items, names, strict=True)):
             # In a subquery, a new name must neither hide a column nor replace one such as "count_star()" that is used.
             is_free = not any("(" in part for part in self._quoted)
             is_taken = name in aliases or (with_star and not is_result)
-            hides_column = is_taken and any(part.get("column_names") == [name] for part in nodes(item))
+            hides_column = is_taken and any(part.get("column_names") == [name] for part in walk_nodes(item))
             keeps_name = item["class"] == "COLUMN_REF" or hides_column or has_star(item)
             if "alias" in item or (not keeps_name and is_result):
                 item["alias"] = name
@@ -97,7 +97,7 @@ class ColumnNames:
         return name or _UNNAMED, (bool(name) and name not in {"interval", "date"}) or kind == "COLUMN_REF"
 
     def _own_name(self, node: Node, word: str) -> str:
-        name, kind = fold(node.get("function_name", "")), node["type"]
+        name, kind = fold_case(node.get("function_name", "")), node["type"]
         if kind == "STRUCT_EXTRACT":
             return str(self._context.value(node["children"][1]))
         if node.get("is_operator") or (name in {"regexp_matches", "regexp_full_match", "contains"} and word != name):
@@ -111,17 +111,17 @@ class ColumnNames:
     def _type_name(self, kind: Node) -> str:
         if kind["type_name"] == "list":
             return self._type_name(kind["children"][0])
-        word = self._context.first_word(kind) or fold(kind["type_name"])
+        word = self._context.first_word(kind) or fold_case(kind["type_name"])
         words = self._context.spelling(kind).lower().replace("(", " ").split()
         if word == "float" and (bits := "".join(filter(str.isdecimal, "".join(words))))[:3] and int(bits[:3]) <= 24:
             return "float4"
         return "varchar" if "varying" in words else f"{word}tz" if "with" in words else _TYPES.get(word, word)
 
     def _fold_unquoted(self, name: str) -> str:
-        return name if name in self._quoted else fold(name)
+        return name if name in self._quoted else fold_case(name)
 
 
-def table_function(_: Context, table: Node) -> Node | None:
+def translate_table_function(_: Context, table: Node) -> Node | None:
     """Limits json_each to PostgreSQL's two columns, unless the query names one of DuckDB's extra columns."""
     if not table.get("has_two_columns") or arguments(table["function"])[1:]:
         return None
@@ -130,7 +130,7 @@ def table_function(_: Context, table: Node) -> Node | None:
     return {"type": "SUBQUERY", "alias": "json_each", "column_name_alias": names, "subquery": {"node": query}}
 
 
-def set_operation(context: Context, node: Node) -> None:
+def coerce_set_operation(context: Context, node: Node) -> None:
     """Gives untyped strings the type of their column in the other branches. DuckDB would make the column text."""
     lists = [first_select(part)["select_list"] for part in node["children"]]
     if "NAME" in node["setop_type"] or any(has_star(item) for items in lists for item in items):
@@ -141,10 +141,10 @@ def set_operation(context: Context, node: Node) -> None:
             for items, item in zip(lists, column, strict=True):
                 # A label such as 'total' is an error in PostgreSQL, and keeps working here.
                 if context.is_untyped(item) and str(context.value(item)).lstrip("+-")[:1].isdigit():
-                    items[index] = typed(context, item, kind) | {"alias": item.get("alias", "")}
+                    items[index] = coerce_untyped(context, item, kind) | {"alias": item.get("alias", "")}
 
 
-def recursive_query(context: Context, node: Node) -> None:
+def check_recursive_query(context: Context, node: Node) -> None:
     """Rejects a recursive query whose steps add decimals. DuckDB would round them to the first row's scale."""
     for first, step in zip(*(first_select(node[side])["select_list"] for side in ("left", "right")), strict=False):
         if has_star(first) or has_star(step):
@@ -169,4 +169,4 @@ def format_result(context: Context) -> None:
                 for key in sort_keys(query)
             ):
                 raise unsupported("sorting by a column that is a row", "sort by its fields")
-            query["select_list"][index] = output(context, bare) | name
+            query["select_list"][index] = format_as_text(context, bare) | name

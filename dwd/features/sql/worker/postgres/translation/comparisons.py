@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tree import arguments, function_name, nodes
+from dwd.features.sql.guard.tree import arguments, function_name, walk_nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import coerce_operands
 from dwd.features.sql.worker.postgres.translation.macros import as_numeric
@@ -14,12 +14,12 @@ from dwd.features.sql.worker.postgres.translation.text_forms import fields_of, i
 from dwd.features.sql.worker.syntax.expressions import (
     call,
     cast,
-    connected,
+    conjunction,
     constant,
     fill,
     is_volatile,
     literal_of,
-    mapped,
+    map_tree,
     operands,
 )
 
@@ -27,7 +27,7 @@ _EQUAL = "COMPARE_EQUAL"
 _COMPARABLE: LiteralString = r"""regexp_replace(json_normalize($1::JSON), '("(?:[^"\\]|\\.)*")|\.0\b', '\1', 'g')"""
 
 
-def comparison(context: Context, node: Node) -> Node | None:
+def translate_comparison(context: Context, node: Node) -> Node | None:
     """Translates a comparison, BETWEEN or IN."""
     given = list(operands(node))
     if all(function_name(operand) == "row" for operand in given):
@@ -45,7 +45,7 @@ def comparison(context: Context, node: Node) -> Node | None:
         fractions = [operand for operand in given if literal_of(operand, "NUMERIC")]
         if fractions and any(context.kind(operand) == "real" for operand in given if operand not in fractions):
             changed = {id(operand): cast(operand, "DOUBLE") for operand in fractions}
-    return mapped(node, lambda operand: changed.get(id(operand))) if changed else None
+    return map_tree(node, lambda operand: changed.get(id(operand))) if changed else None
 
 
 def _translate_nullif(context: Context, value: Node, other: Node) -> Node | None:
@@ -53,7 +53,7 @@ def _translate_nullif(context: Context, value: Node, other: Node) -> Node | None
         sql: LiteralString = "CASE WHEN $1 = $2 THEN NULL ELSE $3 END"
         result = fill(sql, round_digits(context, value), round_digits(context, other), value)
         return as_numeric(result) if is_numeric(context, value) else result
-    if any(map(is_volatile, nodes(value))):  # DuckDB would compute it twice
+    if any(map(is_volatile, walk_nodes(value))):  # DuckDB would compute it twice
         return fill("CASE WHEN $1 = $2 THEN NULL ELSE $1 END", value, other)
     return None
 
@@ -69,13 +69,13 @@ def _is_cast_to_json(node: Node) -> bool:
     return str(node.get("type_expr", {}).get("type_name", "")).lower() == "json"
 
 
-def null_test(context: Context, node: Node) -> Node | None:
+def translate_null_test(context: Context, node: Node) -> Node | None:
     """Expands IS NULL or IS NOT NULL on a row into the same test on all of its fields."""
     (row,) = node["children"]
     fields = arguments(row) if function_name(row) == "row" else []
     if is_whole_row(context, row):
         fields = list(fields_of(context, row).values())
-    return connected("AND", *(node | {"children": [field]} for field in fields)) if fields else None
+    return conjunction("AND", *(node | {"children": [field]} for field in fields)) if fields else None
 
 
 def _compare_rows(context: Context, how: str, rows: list[list[Node]]) -> Node | None:
@@ -91,8 +91,10 @@ def _compare_rows(context: Context, how: str, rows: list[list[Node]]) -> Node | 
         return node
 
     if "THAN" not in how:
-        row_tests = [connected("AND", *(test(_EQUAL, *pair) for pair in zip(left, row, strict=True))) for row in others]
-        return fill("NOT $1" if "NOT" in how else "$1", connected("OR", *row_tests))
+        row_tests = [
+            conjunction("AND", *(test(_EQUAL, *pair) for pair in zip(left, row, strict=True))) for row in others
+        ]
+        return fill("NOT $1" if "NOT" in how else "$1", conjunction("OR", *row_tests))
     *pairs, last = zip(left, others[0], strict=True)
     result = test(how, *last)
     for pair in reversed(pairs):

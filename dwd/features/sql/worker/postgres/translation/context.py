@@ -13,8 +13,8 @@ from dwd.base.errors import DwError
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import Value
 from dwd.features.sql.guard.checked import Checked, Node
-from dwd.features.sql.guard.tokens import fold
-from dwd.features.sql.guard.tree import arguments, function_name, nodes
+from dwd.features.sql.guard.tokens import fold_case
+from dwd.features.sql.guard.tree import arguments, function_name, walk_nodes
 from dwd.features.sql.postgres.core.types import type_of
 from dwd.features.sql.worker.syntax.expressions import constant, fill, literal_of
 from dwd.features.sql.worker.syntax.inference import INTEGERS, TypedTree
@@ -73,7 +73,7 @@ class Context(TypedTree):
             if name in INTEGERS or kind in {"float", "json"}:
                 origin = self.scopes.definition(node)
                 kind = origin.get("postgres_kind") or self._derive_kind(origin, kind)
-                if united := self.scopes.united(node):
+                if united := self.scopes.union_peers(node):
                     kinds = {"*" if item["class"] == "STAR" else self.kind(item) for item in (origin, *united)}
                     kind = "int" if kinds - {""} == {"int"} else kind
                     kind = next((item for item in ("float", "real", "numeric", "decimal") if item in kinds), kind)
@@ -118,28 +118,28 @@ class Context(TypedTree):
             return any(map(self.is_null, arguments(node)))
         return self.value(node) is None if "identifier" in node else literal_of(node, "NULL_LITERAL") is not None
 
-    def text(self, node: Node) -> str | None:
+    def constant_text(self, node: Node) -> str | None:
         """Returns the value of a string that is known before the query runs."""
         if node["class"] == "CAST" and node["type_expr"]["type_name"].lower() in {"varchar", "text"}:
-            return self.text(node["child"])
+            return self.constant_text(node["child"])
         if function_name(node) in {"||", "concat"}:
-            parts = list(map(self.text, arguments(node)))
+            parts = list(map(self.constant_text, arguments(node)))
             return None if None in parts else "".join(map(str, parts))
         return value if isinstance(value := self.value(node), str) else None
 
     def required_text(self, node: Node, what: str) -> str | None:
         """Returns a constant string's value, or None for NULL. Rejects strings that are computed from rows."""
-        if (text := self.text(node)) is None and not self.is_null(node):
+        if (text := self.constant_text(node)) is None and not self.is_null(node):
             raise unsupported(f"a computed {what}", "write it as a literal, or send it as a parameter")
         return text
 
-    def string(self, text: str | None, origin: Node) -> Node:
+    def make_string(self, text: str | None, origin: Node) -> Node:
         """Returns a node for a string that was derived from `origin`. What came as a parameter stays a parameter."""
-        if text is None or not any("identifier" in part for part in nodes(origin)):
+        if text is None or not any("identifier" in part for part in walk_nodes(origin)):
             return constant(text)
-        return origin if self.value(origin) == text else self.parameter(text)
+        return origin if self.value(origin) == text else self.make_parameter(text)
 
-    def parameter(self, value: Value) -> Node:
+    def make_parameter(self, value: Value) -> Node:
         """Returns a parameter node for `value`. Equal values share a parameter, so GROUP BY expressions still match."""
         if value not in self._derived_names:
             number = self._parameters + len(self._derived_names) + 1
@@ -160,7 +160,7 @@ class Context(TypedTree):
     def is_aggregate(self, node: Node) -> bool:
         """Returns whether the node is an aggregate call. Window functions do not count."""
         is_call = node.get("class") == "FUNCTION" and not node.get("is_operator")
-        return is_call and fold(node["function_name"]) in self._aggregate_names
+        return is_call and fold_case(node["function_name"]) in self._aggregate_names
 
     @cached_property
     def _aggregate_names(self) -> set[str]:
@@ -176,13 +176,13 @@ class Context(TypedTree):
 
 def table_of(context: Context, scope: Scope, use: Node) -> Node:
     """Returns the table of the scope that has the column, or an empty node."""
-    *qualifier, name = map(fold, use["column_names"][-2:])
+    *qualifier, name = map(fold_case, use["column_names"][-2:])
     for table in tables_of(scope.source):
-        if qualifier in ([], [fold(alias_of(table))]):
+        if qualifier in ([], [fold_case(alias_of(table))]):
             columns = context.columns(scope, table)
             if not columns and scope.source and alias_of(table):  # a lateral subquery binds only beside the others
                 columns = context.columns(scope, scope.source, alias_of(table))
-            if name in map(fold, columns):
+            if name in map(fold_case, columns):
                 return table
     return {}
 
@@ -194,7 +194,7 @@ def branches(node: Node) -> list[Node]:
     return node["children"] if node["type"] == "OPERATOR_COALESCE" else []
 
 
-def template(sql: LiteralString) -> Callable[..., Node]:
+def template_rule(sql: LiteralString) -> Callable[..., Node]:
     """Returns a rule that substitutes its arguments for $1, $2 and so on in `sql`."""
     return lambda _, *given: fill(sql, *given)
 

@@ -7,11 +7,20 @@ from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import function_name
-from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template, unsupported
-from dwd.features.sql.worker.postgres.translation.json_numbers import protected, restored, without_exponent
-from dwd.features.sql.worker.postgres.translation.literals import typed
-from dwd.features.sql.worker.postgres.translation.text_forms import element_of, for_each, joined, output
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, evaluating_once, fill
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template_rule, unsupported
+from dwd.features.sql.worker.postgres.translation.json_numbers import (
+    quote_json_numbers,
+    unquote_json_numbers,
+    without_exponent,
+)
+from dwd.features.sql.worker.postgres.translation.literals import coerce_untyped
+from dwd.features.sql.worker.postgres.translation.text_forms import (
+    element_variable,
+    for_each,
+    format_as_text,
+    join_texts,
+)
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, evaluate_once, fill
 
 _EXTRACTING = ("~>", "->>", "~/>", "jsonb_extract", "jsonb_array", "jsonb_typeof")
 _ARRAY: LiteralString = "CASE WHEN json_type($1) <> 'ARRAY' THEN error('the JSON value is not an array') ELSE $1 END"
@@ -36,7 +45,7 @@ _AS_WRITTEN: LiteralString = f"""CASE WHEN $1 IS NULL OR $1[1] NOT IN ('[', '{{'
 """Restores the original spelling. DuckDB extracts compact JSON, but PostgreSQL keeps the document's text."""
 
 
-def normalized(context: Context, node: Node) -> Node:
+def normalize_jsonb(context: Context, node: Node) -> Node:
     """Canonicalizes a computed `jsonb` so that it prints and groups correctly. Inputs to extractions are skipped."""
     if node.get("postgres_kind") != "jsonb" or function_name(node) == "unnest":
         return node
@@ -49,8 +58,8 @@ def normalized(context: Context, node: Node) -> Node:
 
 def _format_jsonb(document: Node) -> Node:
     number = without_exponent(fill('"#token"[8:-2]'))
-    with_lengths = joined(fill(_WITH_LENGTHS, protected(document), number), constant(""))
-    return fill(_SPACED, fill(_UNSIGNED_ZEROS, restored(fill(_SORTED, with_lengths))))
+    with_lengths = join_texts(fill(_WITH_LENGTHS, quote_json_numbers(document), number), constant(""))
+    return fill(_SPACED, fill(_UNSIGNED_ZEROS, unquote_json_numbers(fill(_SORTED, with_lengths))))
 
 
 def _translate_arrow(context: Context, document: Node, key: Node) -> Node:
@@ -59,7 +68,9 @@ def _translate_arrow(context: Context, document: Node, key: Node) -> Node:
 
 
 def _extract_at_path(context: Context, document: Node, path: Node) -> Node:
-    steps = for_each(cast(typed(context, path, "VARCHAR[]"), "VARCHAR[]"), fill(_STEP, element_of("VARCHAR[]")))
+    steps = for_each(
+        cast(coerce_untyped(context, path, "VARCHAR[]"), "VARCHAR[]"), fill(_STEP, element_variable("VARCHAR[]"))
+    )
     pointer = fill("array_to_string($1, '')", steps)
     return _extract_at_pointer(context, document, pointer, is_text=function_name(context.node) == "~/>>")
 
@@ -74,15 +85,15 @@ def _extract_at_pointer(context: Context, document: Node, pointer: Node, *, is_t
 def _extract(context: Context, function: str, document: Node, path: Node) -> Node:
     if context.kind(document) not in {"json", "jsonb", "text"} or context.kind(path) == "array":
         return call(function, document, path)
-    part = restored(call(function, protected(document, path), path))
+    part = unquote_json_numbers(call(function, quote_json_numbers(document, path), path))
     if context.kind(document) == "json":
-        part = evaluating_once(fill(_AS_WRITTEN, part, document, path, constant(function)), [document, path])
+        part = evaluate_once(fill(_AS_WRITTEN, part, document, path, constant(function)), [document, path])
     return cast(part, "JSON" if function == "json_extract" else "VARCHAR")
 
 
 def _extract_member(context: Context, function: str, document: Node, key: Node) -> Node:
     """Extracts a member. A key such as '/a/b' is tried literally and then as a path; '$.a' is always a path."""
-    text = context.text(key) or ""
+    text = context.constant_text(key) or ""
     if text.startswith(("$.", "$[")):
         return call(function, document, key)
     if not text and context.kind(key) == "text":
@@ -95,7 +106,7 @@ def _extract_member(context: Context, function: str, document: Node, key: Node) 
 
 
 def _extract_member_text(context: Context, document: Node, key: Node) -> Node:
-    if not context.is_jsonb(document) or "*" in (context.text(key) or ""):
+    if not context.is_jsonb(document) or "*" in (context.constant_text(key) or ""):
         return _extract_member(context, "json_extract_string", document, key)
     return _unquote(_extract_member(context, "json_extract", document, key))
 
@@ -103,12 +114,14 @@ def _extract_member_text(context: Context, document: Node, key: Node) -> Node:
 def _unquote(member: Node) -> Node:
     """Returns the text of a `jsonb` value, and a string without its quotes."""
     sql: LiteralString = "CASE WHEN json_type($1) IN ('ARRAY', 'OBJECT', 'DOUBLE') THEN $2 ELSE ($1 ->> '$') END"
-    value = element_of("JSON[]")
+    value = element_variable("JSON[]")
     return fill("$1[1]", for_each(call("list_value", member), fill(sql, value, _format_jsonb(value))))
 
 
 def _extract_by_keys(context: Context, document: Node, *keys: Node) -> Node | None:
-    if not keys[1:] and (context.kind(keys[0]) != "text" or (context.text(keys[0]) or "$").startswith(("$", "/"))):
+    if not keys[1:] and (
+        context.kind(keys[0]) != "text" or (context.constant_text(keys[0]) or "$").startswith(("$", "/"))
+    ):
         return None
     path = reduce(partial(fill, "$1 || $2"), (fill(_STEP, key) for key in keys))
     return _extract_at_pointer(context, document, path, is_text=function_name(context.node).endswith("text"))
@@ -118,8 +131,10 @@ def _unnest_elements(context: Context, document: Node) -> Node:
     name = function_name(context.node)
     is_text, is_binary = name.endswith("text"), name.startswith("jsonb")
     function = "json_extract_string" if is_text and not is_binary else "json_extract"
-    parts = call(function, protected(fill(_ARRAY, cast(document, "JSON"))), constant("$[*]"))
-    part = cast(restored(element_of("VARCHAR[]")), "JSON" if function == "json_extract" else "VARCHAR")
+    parts = call(function, quote_json_numbers(fill(_ARRAY, cast(document, "JSON"))), constant("$[*]"))
+    part = cast(
+        unquote_json_numbers(element_variable("VARCHAR[]")), "JSON" if function == "json_extract" else "VARCHAR"
+    )
     if is_binary:
         part = _unquote(part) if is_text else cast(_format_jsonb(part), "JSON")
     rows = call("unnest", for_each(parts, part))
@@ -129,7 +144,7 @@ def _unnest_elements(context: Context, document: Node) -> Node:
 def _concatenate(context: Context, *given: Node) -> Node:
     if all(context.is_untyped(operand) or context.kind(operand) == "jsonb" for operand in given):
         raise unsupported("|| on jsonb", "json_merge_patch() merges objects")
-    return fill("$1 || $2", *(output(context, operand) for operand in given))
+    return fill("$1 || $2", *(format_as_text(context, operand) for operand in given))
 
 
 RULES: Rules = {
@@ -139,9 +154,9 @@ RULES: Rules = {
     "||(jsonb, _)": _concatenate,
     "||(_, jsonb)": _concatenate,
     "json_extract_path jsonb_extract_path json_extract_path_text jsonb_extract_path_text(_, _, ...)": _extract_by_keys,
-    "json_typeof jsonb_typeof(_)": template("""
+    "json_typeof jsonb_typeof(_)": template_rule("""
         replace(regexp_replace(lower(json_type($1)), '.*int|double', 'number'), 'varchar', 'string')"""),
-    "json_array_length jsonb_array_length(_)": template(f"json_array_length({_ARRAY})::INT"),
+    "json_array_length jsonb_array_length(_)": template_rule(f"json_array_length({_ARRAY})::INT"),
     "json_array_elements jsonb_array_elements json_array_elements_text jsonb_array_elements_text(_)": _unnest_elements,
-    "json_object_keys(_)": template(f"unnest(json_keys({_OBJECT}))"),
+    "json_object_keys(_)": template_rule(f"unnest(json_keys({_OBJECT}))"),
 }

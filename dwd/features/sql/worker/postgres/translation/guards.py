@@ -14,21 +14,29 @@ from itertools import accumulate, takewhile
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tree import children, function_name, nodes
+from dwd.features.sql.guard.tree import children, function_name, walk_nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, table_of
 from dwd.features.sql.worker.syntax.expressions import (
     call,
     column,
-    connected,
-    copied,
+    conjunction,
+    copy_tree,
     fill,
     is_volatile,
     literal_of,
-    mapped,
+    map_tree,
     operands,
     select,
 )
-from dwd.features.sql.worker.syntax.scopes import Scope, alias_of, group_keys, has_star, name_of, outline, tables_of
+from dwd.features.sql.worker.syntax.scopes import (
+    Scope,
+    alias_of,
+    fingerprint_node,
+    group_keys,
+    has_star,
+    name_of,
+    tables_of,
+)
 
 GUARDS_MAX = 32
 GUARD_NODES_MAX = 20_000
@@ -46,22 +54,22 @@ Guards = tuple[Node, ...]
 
 def guard_aggregates(context: Context) -> None:
     """Guards aggregate arguments with their FILTER, because DuckDB also evaluates them on excluded rows."""
-    for node in list(nodes(context.tree)):
+    for node in list(walk_nodes(context.tree)):
         condition = node.get("filter") or node.get("filter_expr")
-        if condition and not any(map(is_volatile, nodes(condition))):
+        if condition and not any(map(is_volatile, walk_nodes(condition))):
             for holder in (*node.get("arguments", ()), *node.get("order_bys", {}).get("orders", ())):
                 value = holder["expression"]
-                if _may_fail(value) and any("scope" in part for part in nodes(value)) and not has_star(value):
+                if _may_fail(value) and any("scope" in part for part in walk_nodes(value)) and not has_star(value):
                     holder["expression"] = _apply_guards((condition,), value)
 
 
 def guard_subqueries(context: Context) -> None:
-    context.tree = copied(context.tree)  # a rule may have put one node in several places, with different guards
+    context.tree = copy_tree(context.tree)  # a rule may have put one node in several places, with different guards
     inserter = _GuardInserter(context)
-    queries = [node for node in nodes(context.tree) if node.get("type") in {"SELECT_NODE", "JOIN"}]
+    queries = [node for node in walk_nodes(context.tree) if node.get("type") in {"SELECT_NODE", "JOIN"}]
     for query in reversed(queries):  # inner ones first, because a guarded subquery is copied
         keys = (node for node in group_keys(query) if node["class"] not in {"CONSTANT", "COLUMN_REF"})
-        grouped = query | {"computed_keys": tuple(map(outline, keys))}
+        grouped = query | {"computed_keys": tuple(map(fingerprint_node, keys))}
         for field, part in children(query):
             for expression in [part] if "class" in part else operands(part) if field == "modifiers" else []:
                 for node in _split_conjuncts(expression) if field in _FILTERS else [expression]:
@@ -80,7 +88,7 @@ class _GuardInserter:
         self._context = context
 
     def visit(self, query: Node, node: Node, guards: Guards) -> None:
-        if not any("subquery" in part for part in nodes(node)):
+        if not any("subquery" in part for part in walk_nodes(node)):
             return
         is_key = _is_computed_key(query, node)
         if is_key or ((guards or query.get("computed_keys")) and self._is_aggregate_or_window(node)):
@@ -102,7 +110,7 @@ class _GuardInserter:
         guards = tuple(takewhile(lambda part: self._may_move(query, part), guards))
         if not guards or not self._may_move(query, node.get("child", {})):
             return
-        is_needed = column(f"#needed{sum('is_guarded' in part for part in nodes(node))}")
+        is_needed = column(f"#needed{sum('is_guarded' in part for part in walk_nodes(node))}")
         passes = self._copy_for_subquery(query, _apply_guards(guards, fill("true"))) | {"alias": name_of(is_needed)}
         moved = self._copy_for_subquery(query, node) | {"alias": ""}
         if _may_correlate(node):
@@ -116,7 +124,7 @@ class _GuardInserter:
         if node.get("class") == "WINDOW" or node.get("type") == "GROUPING_FUNCTION":
             return False
         if self._context.is_aggregate(node):
-            return not any("subquery" in part for part in nodes(node))
+            return not any("subquery" in part for part in walk_nodes(node))
         is_rolled_up = query.get("group_sets", ())[1:] and "class" in node and _is_computed_key(query, node)
         return not is_rolled_up and all(self._may_move(query, part) for part in operands(node))
 
@@ -129,17 +137,17 @@ class _GuardInserter:
 
         def change(node: Node) -> Node | None:
             if "class" not in node:
-                return copied(node) if "cte_map" in node else None
+                return copy_tree(node) if "cte_map" in node else None
             if "scope" in node and len(node.get("column_names", ())) == 1:
                 return self._qualify(node)
             if not self._is_aggregate_or_window(node):
-                return call("any_value", copied(node)) if _is_computed_key(query, node) else None
-            if any("scope" in part for part in nodes(node)) or not (outer := self._any_column(query)):
-                return copied(node)
+                return call("any_value", copy_tree(node)) if _is_computed_key(query, node) else None
+            if any("scope" in part for part in walk_nodes(node)) or not (outer := self._any_column(query)):
+                return copy_tree(node)
             sql: LiteralString = "($1 IS NULL) IS NOT NULL AND $2"
-            return copied(node | {"filter": fill(sql, outer, node.get("filter") or fill("true"))})
+            return copy_tree(node | {"filter": fill(sql, outer, node.get("filter") or fill("true"))})
 
-        return mapped(expression, change)
+        return map_tree(expression, change)
 
     def _qualify(self, use: Node) -> Node:
         """Qualifies a column with its table. In HAVING, DuckDB would otherwise treat it as a select-list alias."""
@@ -148,7 +156,7 @@ class _GuardInserter:
             table for table in tables_of(scope.source) if table_of(self._context, replace(scope, source=table), use)
         ]
         alias = alias_of(tables[0]) if len(tables) == 1 else ""
-        return copied(use | {"column_names": [*filter(None, [alias]), *use["column_names"]]})
+        return copy_tree(use | {"column_names": [*filter(None, [alias]), *use["column_names"]]})
 
     def _any_column(self, query: Node) -> Node | None:
         scope = self._context.scopes.of(query)
@@ -168,11 +176,11 @@ class _GuardInserter:
             tests = _split_conjuncts(part["where_clause"]) if part.get("where_clause") else []
             for test in tests if is_alone or is_correlated(part) else ():
                 is_join = test["type"] == "COMPARE_EQUAL" and part["from_table"]["type"] == "JOIN"
-                is_plain = not any("subquery" in child for child in nodes(test))
+                is_plain = not any("subquery" in child for child in walk_nodes(test))
                 if is_plain and not is_join and _may_fail(test) and not is_correlated(test):
                     _replace(test, _apply_guards((is_needed,), test))
             if is_alone:
-                part["where_clause"] = connected("AND", is_needed, *tests)
+                part["where_clause"] = conjunction("AND", is_needed, *tests)
 
     def _may_have_several_rows(self, node: Node) -> bool:
         rows = node["subquery"]["node"]
@@ -185,7 +193,7 @@ class _GuardInserter:
 
     def _is_correlated(self, around: Scope, part: Node) -> bool:
         scopes, outer = self._context.scopes, set(map(id, around.chain()))
-        for use in nodes(part):
+        for use in walk_nodes(part):
             if "scope" in use and "column_names" in use:
                 inner = takewhile(lambda scope: id(scope) not in outer, scopes.of(use).chain())
                 if not any(table_of(self._context, scope, use) for scope in inner):
@@ -218,7 +226,7 @@ def _apply_guards(guards: Guards, value: Node) -> Node:
     """Nests the guards, because each may fail unless those before it hold."""
     for guard in reversed(guards):
         value = fill("CASE WHEN $1 THEN $2 END", guard, value) | {"is_guard": True}
-    return copied(value)
+    return copy_tree(value)
 
 
 def _replace(node: Node, new: Node) -> None:
@@ -236,7 +244,7 @@ def _find_selects(node: Node) -> Iterator[Node]:
 
 
 def _is_computed_key(query: Node, node: Node) -> bool:
-    return bool(query.get("computed_keys")) and outline(node) in query["computed_keys"]
+    return bool(query.get("computed_keys")) and fingerprint_node(node) in query["computed_keys"]
 
 
 def _may_correlate(node: Node) -> bool:
@@ -244,11 +252,15 @@ def _may_correlate(node: Node) -> bool:
 
     DuckDB does not support multi-column IN, a computed LIMIT or a sample in a correlated subquery.
     """
-    parts = list(nodes(node))
+    parts = list(walk_nodes(node))
     limits = (item[field] for item in parts if item.get("type") == "LIMIT_MODIFIER" for field in item.keys() & _LIMITS)
     is_unsupported = any("sample" in item or item.get("type") == "PIVOT" for item in parts)
     has_row = any("subquery" in item and function_name(item.get("child", {})) == "row" for item in parts)
-    return not is_unsupported and not has_row and not any("subquery" in part for item in limits for part in nodes(item))
+    return (
+        not is_unsupported
+        and not has_row
+        and not any("subquery" in part for item in limits for part in walk_nodes(item))
+    )
 
 
 def _take_repeatable(guards: Guards) -> Guards:
@@ -256,9 +268,9 @@ def _take_repeatable(guards: Guards) -> Guards:
 
     The size is limited because a guard with a subquery contains copies of all earlier guards.
     """
-    sizes = accumulate(sum(1 for _ in nodes(guard)) for guard in guards[:GUARDS_MAX])
+    sizes = accumulate(sum(1 for _ in walk_nodes(guard)) for guard in guards[:GUARDS_MAX])
     fitting = (guard for guard, size in zip(guards, sizes, strict=False) if size <= GUARD_NODES_MAX)
-    return tuple(takewhile(lambda guard: not any(map(is_volatile, nodes(guard))), fitting))
+    return tuple(takewhile(lambda guard: not any(map(is_volatile, walk_nodes(guard))), fitting))
 
 
 def _may_fail(node: Node) -> bool:

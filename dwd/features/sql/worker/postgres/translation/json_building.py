@@ -10,11 +10,11 @@ from dwd.features.sql.guard.tree import function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, kind_of
 from dwd.features.sql.worker.postgres.translation.text_forms import (
     as_text,
-    by_type,
-    element_of,
+    element_variable,
     fields_of,
     for_each,
-    joined,
+    format_by_type,
+    join_texts,
 )
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill
 
@@ -37,9 +37,9 @@ def _encode(context: Context, value: Node) -> Node:
     name = context.type_of(value)
     match kind_of(name):
         case "json" | "decimal":
-            return by_type(context, value)
+            return format_by_type(context, value)
         case "float" | "real":
-            return fill(r"""regexp_replace($1, '^-?[IN].*', '"\0"')""", by_type(context, value))
+            return fill(r"""regexp_replace($1, '^-?[IN].*', '"\0"')""", format_by_type(context, value))
         case "array":
             return _encode_array(context, value, name, ",")
         case "struct" | "tuple" if '"NULL"' not in name:
@@ -48,7 +48,7 @@ def _encode(context: Context, value: Node) -> Node:
         case "timestamp" | "timestamptz":
             value = fill(r"regexp_replace(replace($1::VARCHAR, ' ', 'T'), '[+-]\d\d$', '\0:00')", value)
         case "bytea" | "interval":
-            value = by_type(context, value)
+            value = format_by_type(context, value)
         case _:
             pass
     return fill("to_json($1)::VARCHAR", value)
@@ -59,13 +59,13 @@ def _encode_member(context: Context, value: Node) -> Node:
 
 
 def _encode_array(context: Context, values: Node, array_type: str, comma: str) -> Node:
-    texts = for_each(values, _encode_member(context, element_of(array_type)))
-    return fill("'[' || $1 || ']'", joined(texts, constant(", " if _is_binary(context) else comma)))
+    texts = for_each(values, _encode_member(context, element_variable(array_type)))
+    return fill("'[' || $1 || ']'", join_texts(texts, constant(", " if _is_binary(context) else comma)))
 
 
 def _encode_object(context: Context, pairs: list[tuple[Node, Node]], colon: str, comma: str) -> Node:
     if _is_binary(context):
-        known = {(context.text(key) or "").encode(): (key, value) for key, value in pairs}
+        known = {(context.constant_text(key) or "").encode(): (key, value) for key, value in pairs}
         if b"" in known:
             return _encode_pairs(context, call("list_value", *(_make_pair(context, *pair) for pair in pairs)))
         pairs, colon, comma = [known[key] for key in sorted(known, key=lambda key: (len(key), key))], ": ", ", "
@@ -83,7 +83,7 @@ def _encode_pairs(context: Context, pairs: Node) -> Node:
     space = constant("" if _is_binary(context) else " ")
     member = fill("""$1 || $2 || ': ' || "#element"[2]""", fill(_KEY, fill('"#element"[1]')), space)
     members = for_each(fill(_SORTED, pairs) if _is_binary(context) else pairs, member)
-    return fill("'{' || $2 || $1 || $2 || '}'", joined(members, constant(", ")), space)
+    return fill("'{' || $2 || $1 || $2 || '}'", join_texts(members, constant(", ")), space)
 
 
 def _translate_builder(context: Context, *given: Node) -> Node:

@@ -32,7 +32,7 @@ def without_exponent(number: Node) -> Node:
     return fill(_SHIFTED, number, fill(_DIGITS, number), fill(_POINT, number))
 
 
-def protected(document: Node, path: Node | None = None) -> Node:
+def quote_json_numbers(document: Node, path: Node | None = None) -> Node:
     """Returns a document's text with its numbers quoted to keep their digits.
 
     To save time, they are quoted only if the value at `path` can contain a number.
@@ -42,6 +42,6 @@ def protected(document: Node, path: Node | None = None) -> Node:
     return fill(_PROTECTED, document, path or constant("$"))
 
 
-def restored(part: Node) -> Node:
-    """Undoes `protected` on an extracted value, and returns its text as JSON or as a string."""
+def unquote_json_numbers(part: Node) -> Node:
+    """Undoes `quote_json_numbers` on an extracted value, and returns its text as JSON or as a string."""
     return fill(r"""regexp_replace($1::VARCHAR, '^\x00([-+.\deE]+)$|"\\u0000([-+.\deE]+)"', '\1\2', 'g')""", part)

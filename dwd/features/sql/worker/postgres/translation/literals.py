@@ -9,7 +9,7 @@ from decimal import Decimal
 from dwd.base.errors import DwError
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.postgres.core.parameters import BOOLEANS, elements_of
+from dwd.features.sql.postgres.core.parameters import BOOLEANS, parse_array
 from dwd.features.sql.worker.coercion import DIGITS_MAX, NUMBER
 from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, kind_of
 from dwd.features.sql.worker.postgres.translation.rounding import DIGITS
@@ -32,11 +32,11 @@ _EXACT_WITH_EXPONENT = re.compile(r"\d{1,22}|.{1,18}")
 """Longer numbers are held as DOUBLEs, because their products would overflow a DECIMAL."""
 
 
-def literal(context: Context, node: Node) -> Node | None:
+def translate_literal(context: Context, node: Node) -> Node | None:
     """Translates numbers with an exponent or many digits, and Unicode escapes in E'...' strings."""
     if "e" in (number := (literal_of(node, "NUMERIC") or "").lower()) or len(number.strip("-")) > DIGITS_MAX + 1:
         if NUMBER.fullmatch(number) and _EXACT_WITH_EXPONENT.fullmatch(f"{Decimal(number):f}"):
-            return read(context, number, "DECIMAL(38,0)", node)
+            return parse_literal(context, number, "DECIMAL(38,0)", node)
         if abs(float(number)) in {0, float("inf")} and float(number.partition("e")[0]):
             raise Failure.OUT_OF_RANGE.error("a number is out of range", hint="use an exponent from -307 to 307")
         if len(number.partition("e")[0].replace(".", "").strip("-0")) > DIGITS:
@@ -72,41 +72,43 @@ def coerce_values(context: Context, table: Node) -> None:
 
 
 def _give_type(context: Context, node: Node, target: str) -> None:
-    new = typed(context, dict(node), target)
+    new = coerce_untyped(context, dict(node), target)
     node.clear()
     node.update(new)
 
 
-def typed(context: Context, node: Node, target: str) -> Node:
+def coerce_untyped(context: Context, node: Node, target: str) -> Node:
     """Gives an untyped string a type, and returns any other node as it is."""
-    return read(context, str(context.value(node)), target, node) if target and context.is_untyped(node) else node
+    return (
+        parse_literal(context, str(context.value(node)), target, node) if target and context.is_untyped(node) else node
+    )
 
 
-def read(context: Context, text: str, target: str, origin: Node) -> Node:
+def parse_literal(context: Context, text: str, target: str, origin: Node) -> Node:
     """Parses `text` into a node of DuckDB's type `target`. A decimal gets the scale that it needs."""
     kind = kind_of(target)
     try:
         if kind == "array" and text.lstrip().startswith("{"):
-            return array(context, elements_of(text, len(text)), target.rpartition("[")[0], origin)
+            return build_typed_array(context, parse_array(text, len(text)), target.rpartition("[")[0], origin)
         if kind == "bytea":
-            return call("unhex", context.string(_parse_bytea(text).hex(), origin))
+            return call("unhex", context.make_string(_parse_bytea(text).hex(), origin))
         if kind == "jsonb":
             document = json.loads(text, parse_float=Decimal, parse_int=Decimal, parse_constant=int)
-            return as_kind(kind, cast(context.string(_format_jsonb(document), origin), "JSON"))
+            return as_kind(kind, cast(context.make_string(_format_jsonb(document), origin), "JSON"))
         plain = _normalize(text, kind)
     except (ValueError, ArithmeticError):
         raise _invalid(kind, text) from None
-    value = cast(context.string(plain, origin), _fit_decimal([plain]) if kind == "decimal" else target)
+    value = cast(context.make_string(plain, origin), _fit_decimal([plain]) if kind == "decimal" else target)
     return fill("$1 + to_microseconds(1)", value) if kind.startswith("time") and _ROUNDS_UP.search(text) else value
 
 
-def array(context: Context, texts: list[str | None], element: str, origin: Node) -> Node:
+def build_typed_array(context: Context, texts: list[str | None], element: str, origin: Node) -> Node:
     kind = kind_of(element)
     if kind in {"bytea", "jsonb"}:
-        items = (constant(None) if text is None else read(context, text, element, origin) for text in texts)
+        items = (constant(None) if text is None else parse_literal(context, text, element, origin) for text in texts)
         return cast(call("list_value", *items), "BLOB[]" if kind == "bytea" else "JSON[]")
     plain = [text and _normalize(text, kind) for text in texts]
-    node = context.parameter(tuple(plain)) if "identifier" in origin else call("list_value", *map(constant, plain))
+    node = context.make_parameter(tuple(plain)) if "identifier" in origin else call("list_value", *map(constant, plain))
     if kind == "text" and any(plain):
         return node  # without a cast, system tables can push it down
     return cast(node, f"{_fit_decimal(plain) if kind == 'decimal' else element}[]")

@@ -6,19 +6,19 @@ from collections.abc import Iterator
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tree import arguments, function_name, nodes
-from dwd.features.sql.worker.syntax.expressions import call, connected, evaluating_once, fill, mapped
+from dwd.features.sql.guard.tree import arguments, function_name, walk_nodes
+from dwd.features.sql.worker.syntax.expressions import call, conjunction, evaluate_once, fill, map_tree
 from dwd.features.sql.worker.syntax.scopes import group_keys
 
 # The cast fails, and `worker.failures` takes the message from it.
 _CHECKED: LiteralString = "CASE WHEN $1 THEN '#range: a float is out of range'::FLOAT ELSE $2 END"
 
 
-def without_overflow(query: Node) -> Node:
+def add_overflow_checks(query: Node) -> Node:
     """Returns the query with a check of the nodes that rules have marked with "may_overflow"."""
-    if not any(part.get("may_overflow") for part in nodes(query)):
+    if not any(part.get("may_overflow") for part in walk_nodes(query)):
         return query
-    keys = {_outline(key) for part in nodes(query) for key in group_keys(part)}
+    keys = {_outline(key) for part in walk_nodes(query) for key in group_keys(part)}
 
     def collect_chain(node: Node, terms: list[Node]) -> Node:
         """Collects a chain of operators to check once, and appends its operands to `terms`.
@@ -32,9 +32,9 @@ def without_overflow(query: Node) -> Node:
             if is_inner and (function_name(node), index) != ("/", 1) and not (keys and _outline(part) in keys):
                 given.append(collect_chain(part, terms))
             else:
-                given.append(mapped(part, add_check))
+                given.append(map_tree(part, add_check))
                 terms.append(given[-1])
-        rest = mapped(node | {"arguments": [], "alias": "", "may_overflow": False}, add_check)
+        rest = map_tree(node | {"arguments": [], "alias": "", "may_overflow": False}, add_check)
         return call(node["function_name"], *given, like=rest)
 
     def add_check(node: Node) -> Node | None:
@@ -45,14 +45,14 @@ def without_overflow(query: Node) -> Node:
         tests = [fill("isfinite($1::DOUBLE)", part) for part in terms]
         test = fill("NOT isfinite($1)", value)
         if node.get("is_operator"):
-            test = connected("OR", connected("AND", test, *tests), *_build_underflow_tests(value, terms))
-        elif any("subquery" in part for part in nodes(value)):
+            test = conjunction("OR", conjunction("AND", test, *tests), *_build_underflow_tests(value, terms))
+        elif any("subquery" in part for part in walk_nodes(value)):
             terms = [value]  # with a second aggregate, each level would repeat the next
         else:
-            test, terms = connected("AND", test, call("bool_and", *tests, like=value | {"distinct": False})), []
-        return evaluating_once(fill(_CHECKED, test, value), terms) | {"alias": node.get("alias", "")}
+            test, terms = conjunction("AND", test, call("bool_and", *tests, like=value | {"distinct": False})), []
+        return evaluate_once(fill(_CHECKED, test, value), terms) | {"alias": node.get("alias", "")}
 
-    return mapped(query, add_check)
+    return map_tree(query, add_check)
 
 
 def _build_underflow_tests(node: Node, terms: list[Node]) -> Iterator[Node]:
@@ -63,7 +63,7 @@ def _build_underflow_tests(node: Node, terms: list[Node]) -> Iterator[Node]:
     if function_name(node) in {"*", "/"}:
         parts = _find_factors(node, terms)
         tests = (fill("$1::DOUBLE::BOOLEAN AND isfinite($2::DOUBLE)", part, part) for part in parts)
-        yield connected("AND", fill("NOT $1::BOOLEAN", node), *tests)
+        yield conjunction("AND", fill("NOT $1::BOOLEAN", node), *tests)
     for part in parts:
         yield from _build_underflow_tests(part, terms)
 
@@ -76,4 +76,4 @@ def _find_factors(node: Node, terms: list[Node]) -> list[Node]:
 
 def _outline(node: Node) -> tuple[str, ...]:
     """Returns a fingerprint that is the same for equal expressions."""
-    return tuple(function_name(part) for part in nodes(node) if part.get("may_overflow"))
+    return tuple(function_name(part) for part in walk_nodes(node) if part.get("may_overflow"))

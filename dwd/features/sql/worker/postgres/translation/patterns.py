@@ -8,9 +8,9 @@ from itertools import accumulate, islice, product
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tree import function_name, nodes
+from dwd.features.sql.guard.tree import function_name, walk_nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported
-from dwd.features.sql.worker.syntax.expressions import call, constant, evaluating_once, fill
+from dwd.features.sql.worker.syntax.expressions import call, constant, evaluate_once, fill
 
 _PIECE = re.compile(r"\\.|\[\^?+\]?+(?>\[:\w+:\]|\\.|[^\]])*+\]?|\(\?:?|.", re.DOTALL)
 _QUANTIFIER = re.compile(r"([*+?]|\{\d++,\d*+\})(\??)|\{\d++\}\??|" + _PIECE.pattern, re.DOTALL)
@@ -45,12 +45,12 @@ REPETITIONS_MAX = 9
 
 def _translate_like(context: Context, subject: Node, pattern: Node) -> Node | None:
     """Makes backslash the LIKE escape. If the pattern cannot contain one, DuckDB's optimized operator is kept."""
-    name, text = function_name(context.node), context.text(pattern)
-    if not any(_may_give_backslash(context, part) for part in nodes(pattern)):
+    name, text = function_name(context.node), context.constant_text(pattern)
+    if not any(_may_give_backslash(context, part) for part in walk_nodes(pattern)):
         return None
     test = call("ilike_escape" if "*" in name else "like_escape", subject, pattern, constant("\\"))
     if name == "~~" and (start := re.match(r"(?s)(?>\\.|[^\\%_])++", text or "")):
-        prefix = context.string(re.sub(r"(?s)\\(.)", r"\1", start[0]), pattern)
+        prefix = context.make_string(re.sub(r"(?s)\\(.)", r"\1", start[0]), pattern)
         return fill("prefix($1, $3) AND like_escape($1, $2, '\\')", subject, pattern, prefix)
     return fill("NOT $1", test) if "!" in name else test
 
@@ -66,7 +66,7 @@ def _translate_similar(context: Context, subject: Node, pattern: Node) -> Node |
         return None
     text = context.required_text(pattern, "pattern of SIMILAR TO")
     regular = text and _PIECE.sub(lambda piece: _SIMILAR.get(piece[0], piece[0]), text)
-    return call("regexp_full_match", *_convert_operands(context, subject, context.string(regular, pattern))[:2])
+    return call("regexp_full_match", *_convert_operands(context, subject, context.make_string(regular, pattern))[:2])
 
 
 def _convert_operands(
@@ -74,12 +74,12 @@ def _convert_operands(
 ) -> tuple[Node, Node, Node]:
     """Returns the subject, the pattern and the options for DuckDB's functions."""
     letters = (context.required_text(flags, "string of flags") or "") if flags else ""
-    options = context.string(re.sub("[nmpw]", "", letters).replace("q", "l"), flags or {})
+    options = context.make_string(re.sub("[nmpw]", "", letters).replace("q", "l"), flags or {})
     if re.search("[ql]", letters) or context.is_null(pattern):
         return subject, pattern, options
     by_line = bool(re.search("[nmp]", letters))
     mode = ("" if by_line else "(?s)") + ("(?m)" if re.search("[nmw]", letters) else "")
-    if (text := context.text(pattern)) is None:
+    if (text := context.constant_text(pattern)) is None:
         return fill(_ONLY_ASCII, subject, pattern), fill("$1 || $2", constant(mode), pattern), options
     # PostgreSQL takes the longest alternative, and RE2 the first.
     pieces = _PIECE.findall(_WORDS.sub(lambda part: "|".join(sorted(part[0].split("|"), key=len, reverse=True)), text))
@@ -89,7 +89,7 @@ def _convert_operands(
         subject = fill(_ONLY_ASCII, subject, constant(r"\y"))
     return (
         subject,
-        context.string(mode + "".join(_convert_piece(part, by_line=by_line) for part in pieces), pattern),
+        context.make_string(mode + "".join(_convert_piece(part, by_line=by_line) for part in pieces), pattern),
         options,
     )
 
@@ -103,7 +103,7 @@ def _prepare_extract(
     agree on each expansion of the pattern, so the query fails if an expansion finds a preferred match.
     """
     subject, pattern, flags = _convert_operands(context, subject, written, flags)
-    text, letters = context.text(pattern) or "", (context.text(flags) or "").replace("g", "")
+    text, letters = context.constant_text(pattern) or "", (context.constant_text(flags) or "").replace("g", "")
     if "l" in letters or context.is_null(written):
         return subject, pattern, flags
     if not text:
@@ -112,33 +112,33 @@ def _prepare_extract(
     modes = text.removesuffix(body)
     if _WORDS.fullmatch(body) or ("m" not in modes and _ends_with_anchor(body)):
         return subject, pattern, flags
-    mark = "?" if _prefers_shortest(context.text(written) or "") else ""
+    mark = "?" if _prefers_shortest(context.constant_text(written) or "") else ""
     for last in [item for item in _QUANTIFIER.finditer(body) if item[1]][-1:]:
         if not re.search(r"\||\)\{", body[last.end() :]):  # it decides only where the match ends
             body = body[: last.end(1)] + mark + body[last.end() :]
-    pattern, options = context.string(modes + body, pattern), context.string(letters, flags)
+    pattern, options = context.make_string(modes + body, pattern), context.make_string(letters, flags)
     sequences, too_long = _expand(body, mark)
     if too_long:
-        subject = fill(_FEW_REPETITIONS, subject, context.string(modes + "|".join(too_long), pattern), options)
+        subject = fill(_FEW_REPETITIONS, subject, context.make_string(modes + "|".join(too_long), pattern), options)
     if not sequences[1:] and all(item[2] == mark for item in _QUANTIFIER.finditer(body) if item[1]):
         return subject, pattern, flags
-    variants = (context.string(f"{modes}{item}|{body}", pattern) for item in sequences)
+    variants = (context.make_string(f"{modes}{item}|{body}", pattern) for item in sequences)
     matches = [call("regexp_extract_all", subject, item, constant(0), options) for item in (pattern, *variants)]
     # Where two lists first differ, both matches begin at one place. So the greater one is the longer one.
     checked = fill(_PREFERRED, subject, call("least" if mark else "greatest", *matches), matches[0])
-    return evaluating_once(checked, [subject]), pattern, flags
+    return evaluate_once(checked, [subject]), pattern, flags
 
 
 def _prepare_capture(context: Context, *given: Node) -> tuple[Node, Node, Node]:
     """Returns the operands for a function that uses capture groups, and checks the extent of each group too."""
     subject, pattern, flags = _prepare_extract(context, *given)
-    text, letters = context.text(pattern) or "", (context.text(flags) or "").replace("g", "")
+    text, letters = context.constant_text(pattern) or "", (context.constant_text(flags) or "").replace("g", "")
     body = _MODES.sub("", text)
     if "(" not in _PIECE.findall(body) or "l" in letters:
         return subject, pattern, flags
     _refuse_skipped_groups(body)
     pieces, starts = ["(?:" if item == "(" else item for item in _PIECE.findall(body)], []
-    options, checked = context.string(letters, flags), subject
+    options, checked = context.make_string(letters, flags), subject
     for end, piece in enumerate(pieces):
         if piece.startswith("("):
             starts.append(end)
@@ -148,10 +148,10 @@ def _prepare_capture(context: Context, *given: Node) -> tuple[Node, Node, Node]:
             mark = "?" if _prefers_shortest(group) else ""
             if (sequences := _expand(group, mark)[0])[1:]:
                 texts = (f"{text.removesuffix(body)}{before}({item}|{group}){after}" for item in (group, *sequences))
-                variants = (context.string(item, pattern) for item in texts)
+                variants = (context.make_string(item, pattern) for item in texts)
                 matches = [call("regexp_extract_all", subject, item, constant(1), options) for item in variants]
                 checked = fill(_PREFERRED, checked, call("least" if mark else "greatest", *matches), matches[0])
-    return subject if checked is subject else evaluating_once(checked, [subject]), pattern, flags
+    return subject if checked is subject else evaluate_once(checked, [subject]), pattern, flags
 
 
 def _refuse_skipped_groups(pattern: str) -> None:
@@ -179,12 +179,12 @@ def _refuse_skipped_groups(pattern: str) -> None:
 
 def _check_empty_matches(context: Context, subject: Node, pattern: Node, flags: Node) -> tuple[Node, Node, Node]:
     """Checks operands that replace or split at each match. The engines differ on an empty match after another one."""
-    text, letters = context.text(pattern), (context.text(flags) or "").replace("g", "")
+    text, letters = context.constant_text(pattern), (context.constant_text(flags) or "").replace("g", "")
     probe = "SELECT NOT regexp_matches('', ?::VARCHAR)"
     if "l" in letters or (text and context.connection.execute(probe, [text]).fetchall()[0][0]):
         return subject, pattern, flags
-    matches = call("regexp_extract_all", subject, pattern, constant(0), context.string(letters, flags))
-    return evaluating_once(fill(_NO_EMPTY_MATCH, subject, matches), [subject]), pattern, flags
+    matches = call("regexp_extract_all", subject, pattern, constant(0), context.make_string(letters, flags))
+    return evaluate_once(fill(_NO_EMPTY_MATCH, subject, matches), [subject]), pattern, flags
 
 
 def _prefers_shortest(pattern: str) -> bool:
@@ -285,7 +285,7 @@ def _number_groups(context: Context, pattern: Node) -> range:
 
 def _extract_all(context: Context, *given: Node) -> Node:
     subject, pattern, flags = _prepare_capture(context, *given)
-    options = context.string((context.text(flags) or "").replace("g", ""), flags)
+    options = context.make_string((context.constant_text(flags) or "").replace("g", ""), flags)
     groups = (
         call("regexp_extract_all", subject, pattern, constant(n), options) for n in _number_groups(context, given[1])
     )
@@ -300,18 +300,18 @@ def _translate_matches(context: Context, *given: Node) -> Node | None:
         return call("regexp_matches", *_convert_operands(context, *given))
     if parent not in {"select_list", "function", "ARRAY_EXTRACT"}:
         return None
-    is_global = any("g" in (context.text(flags) or "") for flags in given[2:])
+    is_global = any("g" in (context.constant_text(flags) or "") for flags in given[2:])
     return fill("unnest($1)" if is_global else "unnest($1[:1])", _extract_all(context, *given))
 
 
 def _replace(context: Context, subject: Node, pattern: Node, replacement: Node, flags: Node | None = None) -> Node:
-    if text := context.text(replacement):
+    if text := context.constant_text(replacement):
         escapes = {"&": r"\0", **{digit: f"\\{digit}" for digit in "123456789\\"}}
         text = re.sub(r"(?s)\\(.?)", lambda match: escapes.get(match[1], "\\" + match[0]), text)
-        replacement = context.string(text, replacement)
+        replacement = context.make_string(text, replacement)
     operands = _prepare_capture if text is None or re.search(r"\\[1-9]", text) else _prepare_extract
     subject, pattern, options = operands(context, subject, pattern, *filter(None, [flags]))
-    if text != "" and "g" in (context.text(options) or ""):
+    if text != "" and "g" in (context.constant_text(options) or ""):
         subject, pattern, options = _check_empty_matches(context, subject, pattern, options)
     return call("regexp_replace", subject, pattern, replacement, options)
 

@@ -9,22 +9,22 @@ import re
 from collections.abc import Iterator
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tokens import fold
-from dwd.features.sql.guard.tree import arguments, function_name, nodes
+from dwd.features.sql.guard.tokens import fold_case
+from dwd.features.sql.guard.tree import arguments, function_name, walk_nodes
 from dwd.features.sql.worker.postgres.translation.context import KEEPS_KIND, STATISTICS, Context, branches
 from dwd.features.sql.worker.postgres.translation.macros import call_macro
-from dwd.features.sql.worker.syntax.expressions import column, copied, digits_of, is_volatile, operands
+from dwd.features.sql.worker.syntax.expressions import column, copy_tree, digits_of, is_volatile, operands
 from dwd.features.sql.worker.syntax.scopes import (
     alias_of,
+    fingerprint_node,
     first_select,
     group_keys,
     has_star,
     is_plain_star,
     name_of,
-    outline,
     sort_keys,
     tables_of,
-    with_items,
+    with_referenced_items,
 )
 
 DIGITS = 14
@@ -42,7 +42,7 @@ def _may_be_numeric(context: Context, node: Node) -> bool:
     if "postgres_kind" in node:
         return bool(node["postgres_kind"] == "numeric")
     if (origin := context.scopes.definition(node)) is not node:
-        return any(is_numeric(context, source) for source in (origin, *context.scopes.united(node)))
+        return any(is_numeric(context, source) for source in (origin, *context.scopes.union_peers(node)))
     name = node.get("function_name", "").lower()
     if name in {"sqrt", "ln", "log"} or STATISTICS.fullmatch(name):
         return not has_star(node)
@@ -112,17 +112,17 @@ def round_keys(context: Context, query: Node) -> None:
     for modifier in query.get("modifiers", ()):
         keys += modifier.get("distinct_on_targets", ())
         is_distinct |= modifier["type"] == "DISTINCT_MODIFIER" and not modifier.get("distinct_on_targets")
-    own_keys = [key for key in keys if not with_items(query, [key])[1:]]
+    own_keys = [key for key in keys if not with_referenced_items(query, [key])[1:]]
     _round_groups(context, query, own_keys)
     is_grouped_by_all = query.get("aggregate_handling") == "FORCE_AGGREGATES"
     if is_distinct or is_grouped_by_all or any(map(has_star, keys)) or query is first_select(context.tree):
         round_columns(context, query)
     for key in keys:
-        item = with_items(query, [key])[-1]
+        item = with_referenced_items(query, [key])[-1]
         if item is key or function_name(item) == "#round" or not may_repeat(item):
             _round_each(context, [item], keep_names=item is not key)
         elif is_numeric(context, item):  # the outer query still gets all digits
-            _replace(key, round_digits(context, copied(item) | {"alias": ""}))
+            _replace(key, round_digits(context, copy_tree(item) | {"alias": ""}))
 
 
 def may_repeat(node: Node) -> bool:
@@ -130,7 +130,7 @@ def may_repeat(node: Node) -> bool:
 
     A copy of a volatile call could have another value, and nested copies of subqueries could multiply the query.
     """
-    return not any("subquery" in part or is_volatile(part) for part in nodes(node))
+    return not any("subquery" in part or is_volatile(part) for part in walk_nodes(node))
 
 
 def _round_groups(context: Context, query: Node, sorted_by: list[Node]) -> None:
@@ -138,18 +138,18 @@ def _round_groups(context: Context, query: Node, sorted_by: list[Node]) -> None:
     keys = group_keys(query)
     if not any(is_numeric(context, key) for key in keys):
         return
-    outlines = set(map(outline, keys))
+    outlines = set(map(fingerprint_node, keys))
     clauses = [*sorted_by, *filter(None, map(query.get, ("having", "qualify")))]
     if not all(map(may_repeat, (*query["select_list"], *clauses))):  # a subquery can use only a plain column as a key
         for key in keys:
             if key["class"] == "COLUMN_REF":
                 _round_at_source(context, key)
-                outlines.discard(outline(key))
+                outlines.discard(fingerprint_node(key))
 
     def find_uses(node: Node) -> list[Node]:
-        if function_name(node) == "#round" and outline(arguments(node)[0]) in outlines:
+        if function_name(node) == "#round" and fingerprint_node(arguments(node)[0]) in outlines:
             return []
-        if outline(node) in outlines:
+        if fingerprint_node(node) in outlines:
             return [node]
         uses = [use for operand in operands(node) for use in find_uses(operand)]
         return [] if uses and context.is_aggregate(node) else uses
@@ -164,7 +164,9 @@ def _round_untraced_sources(context: Context, query: Node) -> None:
     """Rounds a subquery that is read through a whole row, PIVOT, or a renamed or modified star."""
     scope = context.scopes.of(query)
     has_modified_star = any(has_star(item) and not is_plain_star(item) for item in query["select_list"])
-    names = {fold(".".join(part.get("column_names", ()))) for item in query["select_list"] for part in nodes(item)}
+    names = {
+        fold_case(".".join(part.get("column_names", ()))) for item in query["select_list"] for part in walk_nodes(item)
+    }
     for table in tables_of(query["from_table"]):
         source = table.get("source", table)
         named = scope.with_query(source).get("value", {})
@@ -176,7 +178,7 @@ def _round_untraced_sources(context: Context, query: Node) -> None:
                 and "values" not in first["from_table"]
                 and any(map(has_star, context.scopes.of(first).items))
             )
-            if has_modified_star or renames_star or source is not table or fold(alias_of(table)) in names - {""}:
+            if has_modified_star or renames_star or source is not table or fold_case(alias_of(table)) in names - {""}:
                 round_columns(context, inner)
 
 
@@ -188,14 +190,14 @@ def _join_keys(context: Context, query: Node, join: Node) -> Iterator[Node]:
     for side in sides:
         yield from _join_keys(context, query, side)
     if join.get("ref_type") == "NATURAL":
-        left, right = (set(map(fold, context.columns(context.scopes.of(query), side))) for side in sides)
+        left, right = (set(map(fold_case, context.columns(context.scopes.of(query), side))) for side in sides)
         names = left & right
     for table in tables_of(join):
         yield from (column(*filter(None, (alias_of(table), name))) | {"scope": query["scope"]} for name in names)
 
 
 def _round_at_source(context: Context, use: Node) -> None:
-    _round_each(context, [context.scopes.definition(use), *context.scopes.united(use)])
+    _round_each(context, [context.scopes.definition(use), *context.scopes.union_peers(use)])
 
 
 def _round_each(context: Context, values: list[Node], *, keep_names: bool = False) -> None:

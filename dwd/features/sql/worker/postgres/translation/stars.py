@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tokens import fold
-from dwd.features.sql.guard.tree import function_name, nodes
+from dwd.features.sql.guard.tokens import fold_case
+from dwd.features.sql.guard.tree import function_name, walk_nodes
 from dwd.features.sql.worker.postgres.translation.context import Context
 from dwd.features.sql.worker.postgres.translation.rounding import is_numeric
 from dwd.features.sql.worker.syntax.expressions import column
@@ -41,7 +41,7 @@ def expand_stars(context: Context, query: Node) -> None:
         needs_rounding = has_numerics and any(
             is_numeric(context, column(*entry.path) | {"scope": query["scope"]}) for entry in columns
         )
-        renamed = {fold(entry.name) for entry in columns if renames and entry.name != entry.path[-1]}
+        renamed = {fold_case(entry.name) for entry in columns if renames and entry.name != entry.path[-1]}
         if renamed or needs_rounding or (columns and merges):
             _require_clear_order(query, renamed)
             expanded = (column(*entry.path) | {"alias": entry.name if renames else entry.path[-1]} for entry in columns)
@@ -70,15 +70,17 @@ def _ambiguous_names(query: Node) -> set[str]:
     """Returns the names that two different items of the select list have."""
     outlines, tables = defaultdict[str, set[object]](set), defaultdict[str, set[str]](set)
     for name, item in zip(query.get("postgres_names", ()), query["select_list"], strict=False):
-        parts = (function_name(part) or fold(part.get("column_names", [""])[-1]) for part in nodes(item))
-        outlines[name].add((*filter(None, parts), *(str(part["literal"]) for part in nodes(item) if "literal" in part)))
-        tables[name].update(map(fold, item.get("column_names", [])[-2:-1]))
+        parts = (function_name(part) or fold_case(part.get("column_names", [""])[-1]) for part in walk_nodes(item))
+        outlines[name].add(
+            (*filter(None, parts), *(str(part["literal"]) for part in walk_nodes(item) if "literal" in part))
+        )
+        tables[name].update(map(fold_case, item.get("column_names", [])[-2:-1]))
     return {name for name in outlines if name and (len(outlines[name]) > 1 or len(tables[name]) > 1)}
 
 
 def _require_clear_order(query: Node, repeated: set[str]) -> None:
     for key in sort_keys(query):
-        if (name := fold(".".join(key.get("column_names", ())))) in repeated:
+        if (name := fold_case(".".join(key.get("column_names", ())))) in repeated:
             raise Failure.INVALID_QUERY.error(
                 f"the sort key {name:.80} is ambiguous", hint="give the columns other names"
             )
@@ -87,8 +89,8 @@ def _require_clear_order(query: Node, repeated: set[str]) -> None:
 def _expand_star(context: Context, scope: Scope, item: Node) -> list[_Column]:
     """Returns the columns that a star stands for, or an empty list if they are unknown."""
     source = scope.source
-    if table := fold(item.get("relation_name", "")):
-        source = next((joined for joined in tables_of(source) if fold(alias_of(joined)) == table), None)
+    if table := fold_case(item.get("relation_name", "")):
+        source = next((joined for joined in tables_of(source) if fold_case(alias_of(joined)) == table), None)
     return _expand_source(context, scope, source) if source and is_plain_star(item) else []
 
 
@@ -102,9 +104,9 @@ def _expand_source(context: Context, scope: Scope, source: Node) -> list[_Column
     has_aliases = source.get("column_name_alias") or named.get("aliases")
     names = _expand_names(context, first_select(query)) if query and not has_aliases else own
     pairs = zip(names if len(names) == len(own) else own, own, strict=True)
-    repeated = {name for name, count in Counter(map(fold, names)).items() if count > 1}
+    repeated = {name for name, count in Counter(map(fold_case, names)).items() if count > 1}
     return [
-        _Column(name if fold(name) in repeated else actual, (table, actual) if table else (actual,))
+        _Column(name if fold_case(name) in repeated else actual, (table, actual) if table else (actual,))
         for name, actual in pairs
     ]
 
@@ -122,13 +124,13 @@ def _expand_join(context: Context, scope: Scope, join: Node) -> list[_Column]:
     if join["join_type"] in {"SEMI", "ANTI"} or join.get("ref_type") == "ASOF":
         return []
     left, right = _expand_source(context, scope, join["left"]), _expand_source(context, scope, join["right"])
-    first, second = ({fold(entry.path[-1]): entry for entry in side} for side in (left, right))
+    first, second = ({fold_case(entry.path[-1]): entry for entry in side} for side in (left, right))
     common = [name for name in first if name in second]
-    keys = common if join.get("ref_type") == "NATURAL" else list(map(fold, join.get("using_columns", ())))
+    keys = common if join.get("ref_type") == "NATURAL" else list(map(fold_case, join.get("using_columns", ())))
     is_unclear = any(not entry.path[1:] for name in set(common) - set(keys) for entry in (first[name], second[name]))
     if not left or not right or not set(keys) <= set(common) or is_unclear:
         return []
     merged = [(second if join["join_type"] == "RIGHT" else first)[key] for key in keys]
     if join["join_type"] in {"FULL", "OUTER"}:
         merged = [_Column(entry.name, entry.path[-1:]) for entry in merged]
-    return merged + [entry for entry in left + right if fold(entry.path[-1]) not in keys]
+    return merged + [entry for entry in left + right if fold_case(entry.path[-1]) not in keys]

@@ -10,9 +10,9 @@ from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import function_name
 from dwd.features.sql.postgres.core.types import type_of
-from dwd.features.sql.worker.postgres.translation.context import Context, Rules, template, unsupported
-from dwd.features.sql.worker.postgres.translation.literals import typed
-from dwd.features.sql.worker.postgres.translation.text_forms import as_text, joined, output
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules, template_rule, unsupported
+from dwd.features.sql.worker.postgres.translation.literals import coerce_untyped
+from dwd.features.sql.worker.postgres.translation.text_forms import as_text, format_as_text, join_texts
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, literal_of
 
 _SPECIFIER = re.compile(r"%%|%(?:([1-9]\d{0,3})\$)?(-?)(\d{0,4})([sIL])|%|[^%]+")
@@ -34,7 +34,7 @@ _CODECS: Mapping[tuple[str, str], LiteralString] = {
 
 def _concatenate(context: Context, *given: Node) -> Node:
     if "bytea" in map(context.kind, given):
-        return fill("$1 || $2", *(typed(context, side, "BLOB") for side in given)) | {"bound_type": "BLOB"}
+        return fill("$1 || $2", *(coerce_untyped(context, side, "BLOB") for side in given)) | {"bound_type": "BLOB"}
     if "text" not in map(context.kind, given):
         return context.node
     texts = (side if context.kind(side) in {"", "date"} else as_text(context, side) for side in given)
@@ -42,7 +42,7 @@ def _concatenate(context: Context, *given: Node) -> Node:
 
 
 def _concat(context: Context, *given: Node) -> Node:
-    texts = (arg if context.kind(arg) in {"", "date"} else output(context, arg) for arg in given)
+    texts = (arg if context.kind(arg) in {"", "date"} else format_as_text(context, arg) for arg in given)
     return call(function_name(context.node), *texts, like=context.node)
 
 
@@ -59,7 +59,7 @@ def _translate_substring(context: Context, text: Node, *bounds: Node) -> Node | 
 
 
 def _split_part(context: Context, text: Node, separator: Node, number: Node) -> Node | None:
-    if context.text(separator) and int(literal_of(number, "INTEGER") or 0):
+    if context.constant_text(separator) and int(literal_of(number, "INTEGER") or 0):
         return None
     sql: LiteralString = """CASE WHEN $3 = 0 THEN error('the position of a field must not be zero')
         WHEN $2 = '' THEN repeat($1, ($3 IN (1, -1))::INT) ELSE split_part($1, $2, $3) END"""
@@ -68,7 +68,7 @@ def _split_part(context: Context, text: Node, separator: Node, number: Node) -> 
 
 def _format(context: Context, form: Node, *given: Node) -> Node | None:
     """Translates format(). A format with braces and no %s, %I or %L keeps DuckDB's meaning."""
-    if (text := context.text(form)) is None:
+    if (text := context.constant_text(form)) is None:
         check: LiteralString = "if(regexp_matches($1, '%[-$0-9]*[sIL]'), error('a format cannot be computed'), $1)"
         return call("format", cast(fill(check, form), "VARCHAR"), *given)
     if "{" in text and not any(specifier[4] for specifier in _SPECIFIER.finditer(text)):
@@ -81,9 +81,9 @@ def _format(context: Context, form: Node, *given: Node) -> Node | None:
             hint = "give one argument for each %s, %I and %L, and write %% for a percent sign"
             raise Failure.INVALID_DATA.error("the format does not fit its arguments", hint=hint)
         if not conversion:
-            parts.append(context.string(match[0].replace("%%", "%"), form))
+            parts.append(context.make_string(match[0].replace("%%", "%"), form))
             continue
-        part = fill(_CONVERSIONS[conversion], output(context, given[number - 1]))
+        part = fill(_CONVERSIONS[conversion], format_as_text(context, given[number - 1]))
         padded: LiteralString = "$1 || repeat(' ', $2 - len($1))" if minus else "repeat(' ', $2 - len($1)) || $1"
         parts.append(fill(padded, part, constant(int(width))) if width else part)
     return call("concat", *parts)
@@ -94,14 +94,16 @@ def _recode(context: Context, value: Node, codec: Node) -> Node | None:
     if text is None:
         return cast(constant(None), "BLOB" if name in {"decode", "convert_to"} else "VARCHAR")
     if (key := (name, text.lower().replace("-", ""))) in _CODECS:
-        return fill(_CODECS[key], typed(context, value, "BLOB") if name in {"encode", "convert_from"} else value)
+        return fill(
+            _CODECS[key], coerce_untyped(context, value, "BLOB") if name in {"encode", "convert_from"} else value
+        )
     if name == "decode" and context.kind(value) == "bytea":
         return None
     raise unsupported(f"the encoding {text[:40]!r}", "use hex or base64 for bytes, and UTF8 for text")
 
 
 def _translate_sha256(context: Context, value: Node) -> Node | None:
-    value = typed(context, value, "BLOB")
+    value = coerce_untyped(context, value, "BLOB")
     return fill("unhex(sha256($1))", value) if context.kind(value) == "bytea" or context.is_null(value) else None
 
 
@@ -116,7 +118,7 @@ def _type_name(context: Context, value: Node) -> Node:
 
 
 def _make_join_rule(pieces: LiteralString) -> Callable[[Context, Node], Node]:
-    return lambda _, text: joined(fill(pieces, text), constant(""))
+    return lambda _, text: join_texts(fill(pieces, text), constant(""))
 
 
 RULES: Rules = {
@@ -125,26 +127,26 @@ RULES: Rules = {
     "substring substr(_, _, _?)": _translate_substring,
     "split_part(_, _, _)": _split_part,
     "format(_, ...)": _format,
-    "length(bytea)": template("octet_length($1)"),
-    "octet_length(text)": template("strlen($1)"),
-    "trim btrim(_)": template("trim($1, ' ')"),
-    "btrim(_, _)": template("trim($1, $2)"),
-    "ltrim(_)": template("ltrim($1, ' ')"),
-    "rtrim(_)": template("rtrim($1, ' ')"),
-    "lpad(_, _)": template("lpad($1, $2, ' ')"),
-    "rpad(_, _)": template("rpad($1, $2, ' ')"),
+    "length(bytea)": template_rule("octet_length($1)"),
+    "octet_length(text)": template_rule("strlen($1)"),
+    "trim btrim(_)": template_rule("trim($1, ' ')"),
+    "btrim(_, _)": template_rule("trim($1, $2)"),
+    "ltrim(_)": template_rule("ltrim($1, ' ')"),
+    "rtrim(_)": template_rule("rtrim($1, ' ')"),
+    "lpad(_, _)": template_rule("lpad($1, $2, ' ')"),
+    "rpad(_, _)": template_rule("rpad($1, $2, ' ')"),
     "reverse(text)": _make_join_rule("list_reverse(regexp_extract_all($1, '(?s).'))"),
-    "upper(_)": template("replace(upper($1), 'ẞ', 'ß')"),
+    "upper(_)": template_rule("replace(upper($1), 'ẞ', 'ß')"),
     "initcap(_)": _make_join_rule(r"""list_transform(regexp_extract_all($1, '[\pL\pN]+|[^\pL\pN]+'),
         lambda "#word": upper("#word"[1]) || lower("#word"[2:]))"""),
-    "chr(_)": template("CASE WHEN $1 = 0 THEN error('text cannot hold the character zero') ELSE chr($1) END"),
+    "chr(_)": template_rule("CASE WHEN $1 = 0 THEN error('text cannot hold the character zero') ELSE chr($1) END"),
     "to_hex(int)": _to_hex,
     "quote_literal(_)": lambda context, value: fill(_QUOTED, as_text(context, value)),
     "quote_nullable(_)": lambda context, value: fill(_CONVERSIONS["L"], as_text(context, value)),
     "encode decode convert_to convert_from(_, _)": _recode,
     "sha256(_)": _translate_sha256,
     "pg_typeof(_)": _type_name,
-    "pg_size_pretty(_)": template("""CASE WHEN abs($1) < 10240 THEN $1 || ' bytes'
+    "pg_size_pretty(_)": template_rule("""CASE WHEN abs($1) < 10240 THEN $1 || ' bytes'
         WHEN abs($1) < 10239.5 * 2 ^ 10 THEN round($1 / 2 ^ 10)::BIGINT || ' kB'
         WHEN abs($1) < 10239.5 * 2 ^ 20 THEN round($1 / 2 ^ 20)::BIGINT || ' MB'
         WHEN abs($1) < 10239.5 * 2 ^ 30 THEN round($1 / 2 ^ 30)::BIGINT || ' GB'

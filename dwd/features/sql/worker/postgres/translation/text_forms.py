@@ -9,12 +9,12 @@ from typing import LiteralString
 from duckdb.sqltypes import DuckDBPyType
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tokens import fold
+from dwd.features.sql.guard.tokens import fold_case
 from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, branches, kind_of
 from dwd.features.sql.worker.postgres.translation.macros import call_macro
 from dwd.features.sql.worker.postgres.translation.rounding import round_digits
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, literal_of, mapped
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, literal_of, map_tree
 from dwd.features.sql.worker.syntax.scopes import alias_of, tables_of
 
 FREE_SCALE = 19
@@ -36,7 +36,7 @@ _FIELD: LiteralString = r"""CASE WHEN regexp_matches($1, '^$|[\s(),"\\]')
     THEN '"' || regexp_replace($1, '["\\]', '\0\0', 'g') || '"' ELSE coalesce($1, '') END"""
 
 
-def corrections(name: str) -> tuple[tuple[str, str], ...]:
+def text_corrections(name: str) -> tuple[tuple[str, str], ...]:
     """Returns the patterns and replacements that turn DuckDB's text of one of its types into PostgreSQL's."""
     width, scale = digits_of(name)
     if width and width == scale:
@@ -45,32 +45,32 @@ def corrections(name: str) -> tuple[tuple[str, str], ...]:
 
 
 def as_text(context: Context, node: Node) -> Node:
-    """Returns the cast to text. Unlike `output`, it spells booleans out."""
-    return cast(node, "VARCHAR") if context.type_of(node) == "BOOLEAN" else output(context, node)
+    """Returns the cast to text. Unlike `format_as_text`, it spells booleans out."""
+    return cast(node, "VARCHAR") if context.type_of(node) == "BOOLEAN" else format_as_text(context, node)
 
 
-def output(context: Context, node: Node) -> Node:
+def format_as_text(context: Context, node: Node) -> Node:
     """Returns an expression that formats the value as PostgreSQL's output function would."""
     kind = context.kind(node)
     if kind == "decimal" and branches(node) and not context.is_grouped:  # each branch has its own scale
-        texts = {id(branch): output(context, branch) for branch in branches(node)}
-        return mapped(node, lambda branch: texts.get(id(branch))) | {"bound_type": "VARCHAR", "postgres_kind": "text"}
+        texts = {id(branch): format_as_text(context, branch) for branch in branches(node)}
+        return map_tree(node, lambda branch: texts.get(id(branch))) | {"bound_type": "VARCHAR", "postgres_kind": "text"}
     if kind == "numeric":
         return as_kind("text", call_macro(context, "#text", round_digits(context, node))) | {"bound_type": "VARCHAR"}
     if kind == "float" and (number := literal_of(node, "NUMERIC")):
         return constant(f"{Decimal(number):f}")
     if is_whole_row(context, node):
         row = call("row", *fields_of(context, node).values()) | {"bound_type": "TUPLE", "postgres_kind": "tuple"}
-        return fill("CASE WHEN $1 IS NOT NULL THEN $2 END", node, by_type(context, row))
-    return by_type(context, node)
+        return fill("CASE WHEN $1 IS NOT NULL THEN $2 END", node, format_by_type(context, row))
+    return format_by_type(context, node)
 
 
 def is_whole_row(context: Context, node: Node) -> bool:
     """Returns whether the node is the name of a table."""
-    scope, path = context.scopes.of(node), [fold(part) for part in node.get("column_names", ())]
-    if not any([fold(alias_of(table))] == path and "function" not in table for table in tables_of(scope.source)):
+    scope, path = context.scopes.of(node), [fold_case(part) for part in node.get("column_names", ())]
+    if not any([fold_case(alias_of(table))] == path and "function" not in table for table in tables_of(scope.source)):
         return False
-    return context.kind(node) == "struct" and path[0] not in map(fold, context.columns(scope, scope.source or {}))
+    return context.kind(node) == "struct" and path[0] not in map(fold_case, context.columns(scope, scope.source or {}))
 
 
 def fields_of(context: Context, row: Node) -> dict[str, Node]:
@@ -81,7 +81,7 @@ def fields_of(context: Context, row: Node) -> dict[str, Node]:
     }
 
 
-def by_type(context: Context, node: Node) -> Node:
+def format_by_type(context: Context, node: Node) -> Node:
     """Returns an expression that formats a value based only on its DuckDB type."""
     name = context.type_of(node)
     match kind_of(name):
@@ -94,20 +94,20 @@ def by_type(context: Context, node: Node) -> Node:
         case "float" | "real":
             text = fill(_FLOAT, node, constant(10**15 if name == "DOUBLE" else 10**6))
         case "array":
-            item = output(context, element_of(name))
+            item = format_as_text(context, element_variable(name))
             item = item if name.endswith("][]") else fill(_ELEMENT, item)
-            text = fill("'{' || $1 || '}'", joined(for_each(node, item), constant(",")))
+            text = fill("'{' || $1 || '}'", join_texts(for_each(node, item), constant(",")))
         case _ if function_name(node) == "row":
-            fields = (fill(_FIELD, output(context, field)) for field in arguments(node))
+            fields = (fill(_FIELD, format_as_text(context, field)) for field in arguments(node))
             text = fill("'(' || $1 || ')'", call("concat_ws", constant(","), *fields))
         case _:
             text = cast(node, "VARCHAR")
-            for pattern, replacement in corrections(name):
+            for pattern, replacement in text_corrections(name):
                 text = call("regexp_replace", text, constant(pattern), constant(replacement), constant("g"))
     return text | {"bound_type": "VARCHAR"}
 
 
-def element_of(array_type: str) -> Node:
+def element_variable(array_type: str) -> Node:
     """Returns the variable that `for_each` sets to each element."""
     return fill('"#element"') | {"bound_type": array_type.rpartition("[")[0]}
 
@@ -116,6 +116,6 @@ def for_each(array: Node, result: Node) -> Node:
     return fill('list_transform($1, lambda "#element": $2)', array, result)
 
 
-def joined(texts: Node, separator: Node) -> Node:
+def join_texts(texts: Node, separator: Node) -> Node:
     """Joins texts with a separator. It uses a lambda because DuckDB's array_to_string macro repeats its argument."""
     return fill('list_transform([$1], lambda "#texts": array_to_string("#texts", $2))[1]', texts, separator)

@@ -33,7 +33,7 @@ def _translate_date_part(context: Context, field: Node, value: Node) -> Node | N
 
     Seconds keep their fraction. No field is an integer, so dividing a field keeps the remainder.
     """
-    name, is_extract = (context.text(field) or "").lower(), context.first_word(context.node) == "extract"
+    name, is_extract = (context.constant_text(field) or "").lower(), context.first_word(context.node) == "extract"
     if "identifier" in field or not name:  # the type must not depend on the value
         template: LiteralString = """CASE WHEN lower($1) IN ('s', 'sec', 'second', 'seconds') THEN microsecond($2) / 1e6
             WHEN lower($1) IN ('ms', 'millisecond', 'milliseconds') THEN microsecond($2) / 1e3
@@ -57,7 +57,9 @@ def _truncate(context: Context, field: Node, value: Node, zone: Node | None = No
         local = _convert_zone(context, zone, cast(value, "TIMESTAMPTZ"))
         return _convert_zone(context, zone, _truncate(context, field, local))
     value = as_instant(context, value)
-    if (context.text(field) or "").lower().startswith(("cent", "millen")) and context.kind(value) != "interval":
+    if (context.constant_text(field) or "").lower().startswith(("cent", "millen")) and context.kind(
+        value
+    ) != "interval":
         return fill("date_trunc($1, $2 - to_years(1)) + to_years(1)", field, value)
     return call("date_trunc", field, value, like=context.node)
 
@@ -84,12 +86,12 @@ def minutes_east(zone: str) -> int | None:
 
 def _convert_zone(context: Context, zone: Node, value: Node) -> Node:
     value = cast(value, "TIMESTAMPTZ") if context.is_untyped(value) else as_instant(context, value)
-    if context.text(zone) is None and context.kind(zone) == "text":
+    if context.constant_text(zone) is None and context.kind(zone) == "text":
         zone = fill(_FULL_NAME, zone)
-    if (east := minutes_east(context.text(zone) or "")) is None:
+    if (east := minutes_east(context.constant_text(zone) or "")) is None:
         return call("timezone", zone, value)
     minutes = east if context.kind(value) == "timestamptz" else -east
-    return fill("timezone('UTC', $1) + $2::INTERVAL", value, context.string(f"{minutes} minutes", zone))
+    return fill("timezone('UTC', $1) + $2::INTERVAL", value, context.make_string(f"{minutes} minutes", zone))
 
 
 def _to_char(context: Context, value: Node, form: Node) -> Node:
@@ -102,7 +104,7 @@ def _to_char(context: Context, value: Node, form: Node) -> Node:
         if field in _COMPUTED:
             part = fill(_COMPUTED[field], moment)
         else:
-            part = call("strftime", moment, context.string(_to_strftime(match), form))
+            part = call("strftime", moment, context.make_string(_to_strftime(match), form))
         if field in _NUMBERS and trimmed and field not in {"MS", "US"}:
             part = fill("$1::INT::VARCHAR", part)
         elif field and field not in _NUMBERS and not written.istitle():
@@ -121,7 +123,7 @@ def _parse_datetime(context: Context, value: Node, form: Node) -> Node:
     if codes and "%I" in codes and "%p" not in codes:  # PostgreSQL reads the hour 12 as midnight
         value, codes = fill("$1 || ' AM'", value), f"{codes} %p"
     target = "DATE" if function_name(context.node) == "to_date" else "TIMESTAMPTZ"
-    return cast(call("strptime", value, context.string(codes, form)), target)
+    return cast(call("strptime", value, context.make_string(codes, form)), target)
 
 
 def _to_strftime(match: re.Match[str]) -> str:

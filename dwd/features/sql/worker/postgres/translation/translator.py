@@ -14,7 +14,7 @@ import duckdb
 
 from dwd.base.errors import DwError
 from dwd.features.sql.guard.checked import Checked, Node
-from dwd.features.sql.guard.tree import arguments, children, function_name, nodes
+from dwd.features.sql.guard.tree import arguments, children, function_name, walk_nodes
 from dwd.features.sql.worker.postgres.translation import (
     aggregates,
     arithmetic,
@@ -29,20 +29,31 @@ from dwd.features.sql.worker.postgres.translation import (
 from dwd.features.sql.worker.postgres.translation.casts import narrow_beside_real, translate_cast
 from dwd.features.sql.worker.postgres.translation.columns import (
     ColumnNames,
+    check_recursive_query,
+    coerce_set_operation,
     format_result,
-    recursive_query,
-    set_operation,
-    table_function,
+    translate_table_function,
 )
-from dwd.features.sql.worker.postgres.translation.comparisons import comparison, null_test, require_sortable
+from dwd.features.sql.worker.postgres.translation.comparisons import (
+    require_sortable,
+    translate_comparison,
+    translate_null_test,
+)
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, branches, table_of
 from dwd.features.sql.worker.postgres.translation.guards import guard_aggregates, guard_subqueries
-from dwd.features.sql.worker.postgres.translation.literals import coerce_operands, coerce_values, literal
-from dwd.features.sql.worker.postgres.translation.overflow import without_overflow
+from dwd.features.sql.worker.postgres.translation.literals import coerce_operands, coerce_values, translate_literal
+from dwd.features.sql.worker.postgres.translation.overflow import add_overflow_checks
 from dwd.features.sql.worker.postgres.translation.rounding import round_columns, round_keys, round_operands
 from dwd.features.sql.worker.postgres.translation.stars import expand_stars
-from dwd.features.sql.worker.syntax.expressions import constant, evaluating_once, mapped, operands, printed, unannotated
-from dwd.features.sql.worker.syntax.scopes import first_select, sort_keys, with_items
+from dwd.features.sql.worker.syntax.expressions import (
+    constant,
+    evaluate_once,
+    map_tree,
+    operands,
+    render_sql,
+    strip_bound_type,
+)
+from dwd.features.sql.worker.syntax.scopes import first_select, sort_keys, with_referenced_items
 
 Position = Callable[[int], int]
 _RULES: Rules = {
@@ -62,13 +73,15 @@ for _signature in _RULES:
         _SIGNATURES[_name].append(_signature)
 
 
-def translated(connection: duckdb.DuckDBPyConnection, checked: Checked, position: Position) -> tuple[Checked, Position]:
+def translate_query(
+    connection: duckdb.DuckDBPyConnection, checked: Checked, position: Position
+) -> tuple[Checked, Position]:
     """Returns the query with PostgreSQL's meaning, and the map from its offsets to the caller's positions."""
     context = _apply_rules(Context(connection, checked), checked, position)
-    context.tree = without_overflow(context.tree)
+    context.tree = add_overflow_checks(context.tree)
     guard_subqueries(context)
-    text = printed(connection, context.tree)
-    tree, names = context.confirmed(text)
+    text = render_sql(connection, context.tree)
+    tree, names = context.parse_and_check(text)
     values = {use["identifier"]: context.values[use["identifier"]] for use in names.parameters}
 
     def original(offset: int) -> int:
@@ -100,18 +113,20 @@ def _translate(context: Context, node: Node) -> None:
     if "column_names" in node and "scope" in node:
         context.scopes.correlate(node, lambda scope: table_of(context, scope, node))
     if sorted_by := sort_keys(node):
-        require_sortable(context, with_items(first_select(node) if "setop_type" in node else node, sorted_by))
+        require_sortable(
+            context, with_referenced_items(first_select(node) if "setop_type" in node else node, sorted_by)
+        )
     if "class" in node:
         narrow_beside_real(context, node)
         round_operands(context, node)
         if any(map(context.is_jsonb, branches(node))):
             node["postgres_kind"] = "jsonb"
     if rule := _BY_NODE.get(node.get("class", "")) or _BY_NODE.get(str(node.get("type"))):
-        context.node = unannotated(node)
+        context.node = strip_bound_type(node)
         alias = context.node.pop("alias", "")
         if new := rule(context, context.node):
             if "class" in new:
-                new = documents.normalized(context, evaluating_once(new, _flatten_operands(context.node)))
+                new = documents.normalize_jsonb(context, evaluate_once(new, _flatten_operands(context.node)))
                 new = new | {"origin": node.get("query_location")}
             node.clear()
             node.update(new | ({"alias": alias} if alias else {}))
@@ -141,7 +156,7 @@ def _translate_call(context: Context, node: Node) -> Node | None:
 
 def _translate_try(_: Context, node: Node) -> Node:
     """Replaces error() calls with NULL, because DuckDB forbids them inside TRY."""
-    return mapped(node, lambda part: constant(None) if part.get("function_name") == "error" else None)
+    return map_tree(node, lambda part: constant(None) if part.get("function_name") == "error" else None)
 
 
 def _matches(context: Context, signature: str, given: list[Node]) -> bool:
@@ -167,11 +182,11 @@ def _find_source_offset(offset: int, tree: Node, source: Node) -> int | None:
     def label(node: Node) -> object:
         return node.get("type"), node.get("column_names"), node.get("function_name")
 
-    matches = [node for node in nodes(tree) if node.get("query_location") == offset]
+    matches = [node for node in walk_nodes(tree) if node.get("query_location") == offset]
     if not matches:
         return None
     wanted = label(matches[-1])
-    twins = (node for node in nodes(tree) if label(node) == wanted)
+    twins = (node for node in walk_nodes(tree) if label(node) == wanted)
     offsets = (location for node, location in _locate(source, None) if label(node) == wanted)
     return next(location for twin, location in zip_longest(twins, offsets) if twin is matches[-1])
 
@@ -185,19 +200,19 @@ def _locate(node: Node, around: int | None) -> Iterator[tuple[Node, int | None]]
 
 
 _BY_NODE: Mapping[str, Callable[[Context, Node], Node | None]] = {
-    "CONSTANT": literal,
+    "CONSTANT": translate_literal,
     "CAST": translate_cast,
     "OPERATOR_TRY": _translate_try,
-    "SUBQUERY": arrays.subquery,
-    "ARRAY_CONSTRUCTOR": arrays.constructor,
+    "SUBQUERY": arrays.translate_any_array,
+    "ARRAY_CONSTRUCTOR": arrays.check_array_constructor,
     "SELECT_NODE": expand_stars,
     "EXPRESSION_LIST": coerce_values,
-    "TABLE_FUNCTION": table_function,
-    "RECURSIVE_CTE_NODE": recursive_query,
-    "SET_OPERATION_NODE": set_operation,
+    "TABLE_FUNCTION": translate_table_function,
+    "RECURSIVE_CTE_NODE": check_recursive_query,
+    "SET_OPERATION_NODE": coerce_set_operation,
     **dict.fromkeys(("FUNCTION", "WINDOW"), _translate_call),
-    **dict.fromkeys(("ARRAY_EXTRACT", "ARRAY_SLICE"), arrays.subscript),
-    **dict.fromkeys(("COMPARISON", "BETWEEN", "COMPARE_IN", "COMPARE_NOT_IN"), comparison),
-    **dict.fromkeys(("OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL"), null_test),
+    **dict.fromkeys(("ARRAY_EXTRACT", "ARRAY_SLICE"), arrays.translate_subscript),
+    **dict.fromkeys(("COMPARISON", "BETWEEN", "COMPARE_IN", "COMPARE_NOT_IN"), translate_comparison),
+    **dict.fromkeys(("OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL"), translate_null_test),
 }
 """The rules by the class or the type of a node."""
