@@ -99,7 +99,7 @@ def _add_former_method(owner: type[Any], former: str, current: str) -> None:
     setattr(owner, former, vars(owner)[current])
     earlier_hook = vars(owner).get("__init_subclass__")
 
-    def copy_override(subclass: type[Any], **options: object) -> None:
+    def copy_override(subclass: type[Any], /, **options: object) -> None:
         if earlier_hook is None:
             super(owner, subclass).__init_subclass__(**options)
         else:
@@ -108,7 +108,7 @@ def _add_former_method(owner: type[Any], former: str, current: str) -> None:
         if current not in members:
             setattr(subclass, current, members[former])
 
-    owner.__init_subclass__ = classmethod(copy_override)
+    owner.__init_subclass__ = classmethod(copy_override)  # type: ignore[assignment]
 
 
 def _list_renames(module: str) -> list[list[str]]:

@@ -16,7 +16,7 @@ from dwd.meta.deletion import Steps
 
 
 class FollowingSteps(Steps, Protocol):
-    async def retry_on_wrong_shard(self, work: Callable[[], Awaitable[None]], *, deadline: float) -> None: ...
+    async def following(self, work: Callable[[], Awaitable[None]], *, deadline: float) -> None: ...
 
 
 async def change(
@@ -41,4 +41,4 @@ async def tell_shards(steps: FollowingSteps, bucket: str, command: ShardCommand,
         for group in steps.holders(bucket):
             await steps.shard(group, command, deadline=deadline)
 
-    await steps.retry_on_wrong_shard(send, deadline=deadline)
+    await steps.following(send, deadline=deadline)

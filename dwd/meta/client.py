@@ -143,6 +143,9 @@ class MetaClient:
             except WrongShard as error:
                 await self._router.wait_until_replaced(GroupId(int(error.fields["group"])), deadline=deadline)
 
+    following = retry_on_wrong_shard
+    """Its name in the protocols `JobMeta` and `FollowingSteps`, which programs may implement."""
+
     async def shard(
         self, group: GroupId, command: ShardCommand, *, deadline: float, fence: Fence | None = None
     ) -> Receipt:
