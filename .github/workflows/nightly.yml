@@ -32,6 +32,7 @@ jobs:
             ansible-core ceph-mgr ceph-mon ceph-osd haproxy libpostgresql-jdbc-java nginx-light postgresql-15 \
             prometheus radosgw rclone restic rsyslog rsyslog-gnutls rsyslog-openssl
           sudo systemctl stop haproxy nginx prometheus
+          pipx install sagemaker-pyspark==1.4.5
       - uses: mamba-org/setup-micromamba@v2
         with:
           environment-name: servers

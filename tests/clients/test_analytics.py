@@ -20,6 +20,7 @@ PAGE = (Path(__file__).parents[2] / "docs/analytics.md").read_text()
 SECTIONS = dict(re.findall(r"(?ms)^#+ ([^\n]+)\n(.*?)(?=^#|\Z)", PAGE))
 PYTHON = {name: code[1] for name, text in SECTIONS.items() if (code := re.search(r"(?s)```python\n(.*?)```", text))}
 MAKE_TRIPS = PYTHON.pop("Before you begin")
+del PYTHON["Spark"]  # It needs Java and its own environment: tests/integration/test_spark.py runs it.
 QUIET = {"DO_NOT_TRACK": "1", "RAY_USAGE_STATS_ENABLED": "0", "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0"}
 """Nothing reports its use, and Ray stays on loopback."""
 
