@@ -239,6 +239,9 @@ def _read(path: Path, *, private: bool = False) -> bytes:
         raise PermissionDenied(
             "context.key_readable",
             f"{path} is readable by other users (mode {mode & 0o777:o}), who could use it to act as this operator",
-            hint=f"run chmod 600 {quote_for_shell(path)}; if others may have read it, revoke this operator and add it again",
+            hint=(
+                f"run chmod 600 {quote_for_shell(path)}; "
+                "if others may have read it, revoke this operator and add it again"
+            ),
         )
     return content

@@ -195,7 +195,10 @@ def _start(
 
 
 def follow_job(client: Client, sink: Output, job: str) -> jobs_pb2.JobInfo:
-    """Shows a job's progress and returns its final state. Raises like `watch_job_states`. An interrupt leaves it running."""
+    """Shows a job's progress and returns its final state.
+
+    Raises like `watch_job_states`. An interrupt leaves it running.
+    """
     last: jobs_pb2.JobInfo | None = None
     try:
         with display(sink) as show:

@@ -94,7 +94,8 @@ def load_federation(folder: DevFolder) -> FederationPlan:
             "dev.plan_damaged",
             f"cannot read {folder.federation}",
             hint=(
-                f"stop its daemons with `dwctl dev down --dir {quote_for_shell(folder.root)}`, then use another directory"
+                f"stop its daemons with `dwctl dev down --dir {quote_for_shell(folder.root)}`, "
+                "then use another directory"
             ),
         ) from error
 

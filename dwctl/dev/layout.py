@@ -162,7 +162,8 @@ def load_plan(folder: DevFolder) -> Plan:
             "dev.plan_damaged",
             f"cannot read {folder.plan}: {type(error).__name__} {error}",
             hint=(
-                f"stop its daemons with `dwctl dev down --dir {quote_for_shell(folder.root)}`, then use another directory"
+                f"stop its daemons with `dwctl dev down --dir {quote_for_shell(folder.root)}`, "
+                "then use another directory"
             ),
         ) from error
 

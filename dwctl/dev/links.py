@@ -84,5 +84,7 @@ def fetch_byte_counts(folder: DevFolder) -> dict[Pair, int]:
         raise Unavailable(
             "dev.no_relay",
             "the relay between the regions is not responding",
-            hint=f"start it with `dwctl dev up --dir {quote_for_shell(folder.root)}`; see its log in {folder.log(RELAY)}",
+            hint=(
+                f"start it with `dwctl dev up --dir {quote_for_shell(folder.root)}`; see its log in {folder.log(RELAY)}"
+            ),
         ) from error

@@ -2,8 +2,8 @@
 
 A job keeps its arguments as texts, and any node may have to run it, also after a rollback.
 
-Hazard: a node checks rights and frameworks by a job's booleans. So `normalize_arguments` must come before those checks, and only
-`normalize_values` may come after them.
+Hazard: a node checks rights and frameworks by a job's booleans. So `normalize_arguments` must come before those checks,
+and only `normalize_values` may come after them.
 """
 
 from __future__ import annotations

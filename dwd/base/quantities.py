@@ -1,6 +1,7 @@
 """Parses sizes, rates and durations, wherever a person types them. docs/values.md gives the grammar.
 
-Hazard: dwd 1.1 reads fewer spellings. Store or send the number, or what `normalize_rate` and `normalize_duration` return.
+Hazard: dwd 1.1 reads fewer spellings. Store or send the number, or what `normalize_rate` and `normalize_duration`
+return.
 """
 
 from __future__ import annotations

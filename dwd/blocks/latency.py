@@ -122,7 +122,8 @@ class Latencies:
     def record_start(self, device: DeviceId) -> float:
         """Records the start of a request and returns its start time.
 
-        The caller must end it with exactly one call to `record_response`, `record_failure`, `record_abandoned` or `record_hedge_loss`.
+        The caller must end it with exactly one call to `record_response`, `record_failure`, `record_abandoned` or
+        `record_hedge_loss`.
         """
         record, now = self._get_record(device), self._clock.monotonic()
         record.inflight += 1

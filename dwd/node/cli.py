@@ -145,7 +145,8 @@ def _print_cluster(created: Initialised, cluster_name: str, node: Node, config: 
         f"  operator files  {folder}  (cluster.json, certificate and key for dwctl)\n"
         f"  access key      {created.access_key.id}  (secret in {folder / 's3.json'})\n"
         f"  key file        {key_file}  (keep a copy away from this machine, for dwd restore-metadata)\n"
-        f"next: dwd run{option} (or start the service); dwctl context use {quote_for_shell(folder)}; dwctl node join-token"
+        f"next: dwd run{option} (or start the service); dwctl context use {quote_for_shell(folder)}; "
+        "dwctl node join-token"
     )
 
 

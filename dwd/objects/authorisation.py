@@ -222,7 +222,10 @@ def require_expected_owner(caller: Caller, row: BucketRow, header: str = EXPECTE
 async def authorize_bucket(
     context: Context, caller: Caller, action: Action, bucket: str, key: str | None = None, *, deadline: float
 ) -> BucketRow:
-    """Authorizes the action and returns the bucket's row. Raises as `load_bucket_access` and `BucketAccess.require` do."""
+    """Authorizes the action and returns the bucket's row.
+
+    Raises as `load_bucket_access` and `BucketAccess.require` do.
+    """
     access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     access.require(action, key)
     return access.row

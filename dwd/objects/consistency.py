@@ -3,7 +3,8 @@
 Outside of a federation each function only checks the cached federation config once. Reads and conditional writes also
 check for a running restore, since versions that it has not restored yet are read through it.
 
-Invariant: `end_write` is called after the commit, and outside of `Upload.commit_or_discard`. Its failure discards no data.
+Invariant: `end_write` is called after the commit, and outside of `Upload.commit_or_discard`. Its failure discards no
+data.
 """
 
 from __future__ import annotations

@@ -72,7 +72,10 @@ class Quotas:
         self._map_epoch = 0
         """Usage is cached by shard, so it is valid only for this shard map epoch."""
         self.abroad: Callable[[Sequence[str], float], Awaitable[dict[str, Usage | None]]] | None = None
-        """Fetches usage in other regions. Set later to `dwd.regions.replication.remote_usage.RemoteUsage.read_remote_usage`."""
+        """Fetches usage in other regions.
+
+        Set later to `dwd.regions.replication.remote_usage.RemoteUsage.read_remote_usage`.
+        """
 
     async def compute_shard_limit(
         self, row: BucketRow, key: str, *, replica: bool = False, resolving: bool = False, deadline: float

@@ -104,8 +104,8 @@ async def open_object(
 ) -> Reader:
     """Opens an object for reading. `copied` means that it is the source of a copy.
 
-    Raises InvalidArgument objects.range_not_satisfiable or objects.no_such_part, and the errors of `BucketAccess.authorize_object`
-    and `Unsealer`.
+    Raises InvalidArgument objects.range_not_satisfiable or objects.no_such_part, and the errors of
+    `BucketAccess.authorize_object` and `Unsealer`.
     """
     access = await load_bucket_access(context, caller, bucket, source=copied, deadline=deadline)
     version_id = await resolve_requested_version(context, access.row, key, version, deadline=deadline)

@@ -8,7 +8,8 @@
 A shortage says nothing about the medium, and nothing was done: the caller may retry. That does not hold for a
 sync: after a failed one, whatever its reason, nobody knows what the device holds (`StorageFailed`, always).
 
-Hazard: SQLite says only that it could not open a file, not why. `find_descriptor_shortage` then looks whether descriptors are scarce.
+Hazard: SQLite says only that it could not open a file, not why. `find_descriptor_shortage` then looks whether
+descriptors are scarce.
 """
 
 from __future__ import annotations

@@ -81,7 +81,8 @@ def add(
     remote = client.change(client.remotes.SetRemote, request)
     sink.value(
         as_document(remote),
-        f"remote {remote.name}: {remote.endpoint or 'AWS'}, region {remote.region}, keys {describe_remote_keys(remote)}\n"
+        f"remote {remote.name}: {remote.endpoint or 'AWS'}, region {remote.region}, "
+        f"keys {describe_remote_keys(remote)}\n"
         f"next: dwctl bucket import s3://BUCKET BUCKET --remote {remote.name} --dry-run",
     )
 

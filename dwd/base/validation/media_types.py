@@ -39,7 +39,7 @@ def check_allowed(text: str) -> str:
 
 
 def is_allowed(media_type: str, allowed: Iterable[str]) -> bool:
-    """Returns whether a pattern in `allowed` matches `media_type`, which must be normalized by `normalize_media_type`."""
+    """Returns whether a pattern in `allowed` matches `media_type`, which must come from `normalize_media_type`."""
     kind, _, rest = media_type.partition("/")
     names = {media_type, f"{kind}/*", "*/*"}
     if "+" in rest:

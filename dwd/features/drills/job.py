@@ -112,7 +112,10 @@ class DrillKind:
             steps=(f"rehearse {spec.scenario}",),
             lines=(
                 *outline.scope,
-                f"objectives: RTO {format_recovery_time(spec.rto_seconds)}, RPO {format_recovery_time(spec.rpo_seconds)}",
+                (
+                    f"objectives: RTO {format_recovery_time(spec.rto_seconds)}, "
+                    f"RPO {format_recovery_time(spec.rpo_seconds)}"
+                ),
                 (
                     f"the drill stops {alarms}if the disk of the node that runs it fills up, or after "
                     f"{format_recovery_time(spec.timeout_seconds)}"

@@ -37,7 +37,10 @@ class GuestDatabases:
         """The active version of each group that has a working replica here."""
 
     def update_generation(self, group: GroupId, number: int) -> None:
-        """Records the group's `Databases.generation_number` and closes outdated readers. Numbers may arrive out of order."""
+        """Records the group's `Databases.generation_number` and closes outdated readers.
+
+        Numbers may arrive out of order.
+        """
         if number > self._numbers.get(group, 0):
             self._numbers[group] = number
             self._close(group)

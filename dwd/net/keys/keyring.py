@@ -82,8 +82,8 @@ def _validate_keys(keys: Mapping[int, bytes], active: int) -> _Keys:
 class Keyring:
     """A set of versioned keys, of which the active one encrypts. It is thread-safe and never prints a key.
 
-    `for_purpose` returns a view with its own subkeys, which sees later calls of `replace_keys`. Reuse views, because their
-    caches make encryption fast.
+    `for_purpose` returns a view with its own subkeys, which sees later calls of `replace_keys`. Reuse views, because
+    their caches make encryption fast.
     """
 
     def __init__(self, keys: Mapping[int, bytes], *, active: int, purpose: str = DEFAULT_PURPOSE) -> None:

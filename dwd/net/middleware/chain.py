@@ -1,7 +1,7 @@
 """The middleware chain, through which other packages take part in the requests of all APIs.
 
-An API calls `check_before_auth` before it authenticates, `admit` before the work, `release` before the first byte of the response,
-and `finish` once, whatever happened.
+An API calls `check_before_auth` before it authenticates, `admit` before the work, `release` before the first byte of
+the response, and `finish` once, whatever happened.
 
 Invariants: a check that fails by a bug refuses the request; a failing observer affects neither it nor other observers.
 """

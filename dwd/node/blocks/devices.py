@@ -86,7 +86,10 @@ class DeviceSet:
     """All devices of this node, in the order of the settings."""
 
     def __init__(self, slots: list[DeviceDir], starts: StartTokens | None = None) -> None:
-        """With `starts`, `clear_suspicion` renews start tokens itself, and may block. A daemon leaves that to its monitor."""
+        """With `starts`, `clear_suspicion` renews start tokens itself, and may block.
+
+        A daemon leaves that to its monitor.
+        """
         self.slots = slots
         self._starts = starts
 

@@ -73,6 +73,7 @@ def _greet(folder: Path, settings: Settings) -> None:
         f"dwd is serving S3 at {endpoint(settings)}, from {folder}\n\n"
         "One node with one disk keeps one copy of each object (profile none). If the disk fails, all data is lost.\n"
         "To keep more copies, add disks or nodes: `dwctl help start-small-and-grow`\n\n"
-        f"In another terminal:\n  . {quote_for_shell(folder / ENV)}\n  aws s3 mb s3://photos\n  dwctl cluster status\n\n"
+        f"In another terminal:\n  . {quote_for_shell(folder / ENV)}\n"
+        "  aws s3 mb s3://photos\n  dwctl cluster status\n\n"
         "Press Ctrl-C to stop the store. Run the same command to start it again."
     )

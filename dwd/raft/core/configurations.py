@@ -73,7 +73,7 @@ class Configurations:
             del self._history[0]
 
     def between(self, after: int, upto: int) -> tuple[tuple[LogIndex, Configuration], ...]:
-        """Returns the configurations set by entries in (after, upto], except those that `discard_superseded` discarded."""
+        """Returns the configurations set by entries in (after, upto], except those `discard_superseded` removed."""
         return tuple(record for record in self._history if after < record[0] <= upto)
 
     def reset(self, index: LogIndex, configuration: Configuration) -> None:

@@ -43,7 +43,7 @@ class Refused:
 
 @frozen
 class Fetch:
-    """Asks the host to read entries that `target` needs but the cache has evicted, and pass them to `Node.supply_entries`."""
+    """Asks the host to read entries that `target` needs but the cache has evicted, for `Node.supply_entries`."""
 
     target: ReplicaId
     first: LogIndex
@@ -74,10 +74,10 @@ class Effects:
     """The work that the host must do after one step. Only this docstring specifies the order:
 
     1. Send `messages_now` at any time: they carry only terms that are already durable.
-    2. Install `snapshot` if there is one (the file fetched for `Node.report_snapshot_fetched`: the log is emptied to its
-       position, the state machine replaced), then append `entries` (an index at or below an earlier one replaces it
+    2. Install `snapshot` if there is one (the file fetched for `Node.report_snapshot_fetched`: the log is emptied to
+       its position, the state machine replaced), then append `entries` (an index at or below an earlier one replaces it
        and all after it) and `hard_state`, and make all of it durable in one write.
-    3. When that and everything of earlier effects is durable, call `Node.persisted(write)` and send
+    3. When that and everything of earlier effects is durable, call `Node.report_persisted(write)` and send
        `messages_durable`. Effects are made durable in the order they were taken; those without anything to persist
        count as durable as soon as all earlier ones are. One call for the last of several is enough.
     4. Apply `committed` in order, after the install of step 2; then `Node.applied(index)`. They are always durable
@@ -96,8 +96,8 @@ class Effects:
     """
 
     write: WriteId
-    """A gapless sequence number, starting at 1, to pass to `Node.report_persisted`. A (term, index) pair would be ambiguous: a
-    tail can be replaced, then restored by a third leader, during the first write.
+    """A gapless sequence number, starting at 1, to pass to `Node.report_persisted`. A (term, index) pair would be
+    ambiguous: a tail can be replaced, then restored by a third leader, during the first write.
     """
     hard_state: HardState | None = None
     entries: tuple[Entry, ...] = ()

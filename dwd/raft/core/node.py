@@ -280,7 +280,7 @@ class Node:
         return self._state.commit
 
     def follower_lag(self) -> int:
-        """Returns, on the leader, how many committed entries the slowest peer lacks. It is as cheap as `get_commit_index`."""
+        """Returns, on the leader, how many committed entries the slowest peer lacks. It is cheap to call."""
         return follower_lag(self._state)
 
     def status(self) -> NodeStatus:

@@ -6,7 +6,8 @@ Otherwise nobody would notice a lagging member. A follower agrees only at exactl
 
 Source: the quiescence of CockroachDB's replicas (pkg/kv/kvserver/replica_raft_quiesce.go: all followers up to date or
 on nodes that are not live) and TiKV's hibernating regions, which ask the followers first.
-Hazard: nothing that counts ticks is valid after quiescence: leases, check-quorum, read timeouts. `resume_ticks` ends them all.
+Hazard: nothing that counts ticks is valid after quiescence: leases, check-quorum, read timeouts. `resume_ticks` ends
+them all.
 """
 
 from __future__ import annotations

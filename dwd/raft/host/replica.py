@@ -1,7 +1,7 @@
 """Connects one replica's core, state machine and waiting callers, and carries out the core's `Effects`.
 
-Everything runs on the event loop. The engine calls `process_pending`, `receive` and `tick`, and an exception there stops only this
-replica. I/O completions only notify the core and wake the engine.
+Everything runs on the event loop. The engine calls `process_pending`, `receive` and `tick`, and an exception there
+stops only this replica. I/O completions only notify the core and wake the engine.
 """
 
 from __future__ import annotations

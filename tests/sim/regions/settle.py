@@ -86,7 +86,8 @@ async def _under_way(sites: Sequence[Site]) -> str:
         if unready := site.regions.why_not_ready():
             return f"{unready}: {[one.last_error for one in site.workers.snapshot() if one.name == 'geo.rollback']}"
         if behind := await backlogs(site.meta, deadline=site.soon()):
-            return f"{site.name} owes {behind[0]}: {site.rows('SELECT reason FROM debts')} {site.parts.sender.route_errors()}"
+            reasons = site.rows("SELECT reason FROM debts")
+            return f"{site.name} owes {behind[0]}: {reasons} {site.parts.sender.route_errors()}"
     if left := await undecided(storing[0]):
         return left
     return "" if before == [site.stamp for site in storing] else "the regions keep each other busy"

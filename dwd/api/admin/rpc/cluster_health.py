@@ -65,7 +65,8 @@ def _check_nodes(reply: pb.ClusterStatusReply) -> Iterator[str]:
             yield f"node {name} is {node.state}"
         if node.clock_off:
             yield (
-                f"node {name}: clock is {format_clock_offset(node.clock_offset_seconds)} the other nodes; it cannot lead any group"
+                f"node {name}: clock is {format_clock_offset(node.clock_offset_seconds)} the other nodes; "
+                "it cannot lead any group"
             )
         if node.full:
             yield f"node {name}: data disk is full ({node.full}); shards that need its vote reject new objects"

@@ -212,8 +212,10 @@ def _touch_released_tiers(proposal: Proposal) -> Iterable[SetSetting]:
 
 def _changed(context: AdminContext, snapshot: Snapshot, changes: Collection[SettingChangeRow]) -> Conflict:
     lines = [
-        f"  version {row.version}, {format_time(stamp_ms(row.changed))}, {row.by}: {format_setting_key(context, row.key)} "
-        f"from {format_stored_value(row.key, row.before) or 'unset'} to {format_stored_value(row.key, row.after) or 'unset'}"
+        f"  version {row.version}, {format_time(stamp_ms(row.changed))}, {row.by}: "
+        f"{format_setting_key(context, row.key)} "
+        f"from {format_stored_value(row.key, row.before) or 'unset'} "
+        f"to {format_stored_value(row.key, row.after) or 'unset'}"
         for row in list(changes)[:CHANGES_SHOWN]
     ]
     if len(changes) > CHANGES_SHOWN:

@@ -34,9 +34,9 @@
    above, only rows whose block also survives the loss of a zone are considered, if there is one.
    A survival goal likewise limits the choice to the rows that meet it.
 
-When too few devices take data for a profile, `list_equivalent_profiles` are tried in order: they survive as many losses with fewer
-fragments, which costs more space and is just as durable. Only then, and only when the bucket allows it, `list_weaker_profiles` ones
-follow, which use plain replicas. A fallback is never a single copy.
+When too few devices take data for a profile, equivalent profiles are tried in order: they survive as many losses
+with fewer fragments, which costs more space and is just as durable. Only then, and only when the bucket allows it,
+weaker ones follow, which use plain replicas. A fallback is never a single copy.
 """
 
 from __future__ import annotations

@@ -7,8 +7,8 @@ Two rules hold for every block that is written, moved or repaired:
   failure domain. The domain is the node; where the cluster is so small that not even the layout's own places survive a
   node, it is the device.
 
-Invariants: `survives_one_more_loss` considers the final locations of all the block's fragments; nodes with the fewest fragments
-are taken first.
+Invariants: `survives_one_more_loss` considers the final locations of all the block's fragments; nodes with the fewest
+fragments are taken first.
 """
 
 from __future__ import annotations

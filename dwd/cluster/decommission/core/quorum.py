@@ -96,7 +96,8 @@ def list_quorum_risks(facts: Facts, changes: Collection[GroupChange]) -> tuple[s
             text = "would be left without a quorum of working voters"
         else:
             text = (
-                f"would survive the loss of {format_voter_count(change.survived_after)} instead of {change.survived_before}"
+                f"would survive the loss of {format_voter_count(change.survived_after)} "
+                f"instead of {change.survived_before}"
                 f" ({format_voter_count(change.voters_after)} instead of {change.voters_before})"
             )
         groups_by_problem.setdefault(text, []).append(change.name)

@@ -3,7 +3,8 @@
 It takes one pass over the partitions for each level and width, and one over the groups for each level. So the work does
 not grow with the number of domains queried.
 
-Hazard: blocks are assumed to be placed according to their layout. `BlockCounts.list_caveats` reports those that are not.
+Hazard: blocks are assumed to be placed according to their layout. `BlockCounts.list_caveats` reports those that are
+not.
 """
 
 from __future__ import annotations

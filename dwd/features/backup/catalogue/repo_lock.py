@@ -1,13 +1,14 @@
 """Locks a repository: readers and writers share the lock, and whoever deletes files holds it exclusively.
 
-A job calls `acquire_shared` in every step, before it opens the repository. Its shared claim lasts until the job ends or calls
-`release_shared`, through pauses and changes of runner. The archiver wraps each shipment in `repo_lease`. A prune takes the
-exclusive lock with `acquire_exclusive`, and releases it with `release_exclusive`.
+A job calls `acquire_shared` in every step, before it opens the repository. Its shared claim lasts until the job ends or
+calls `release_shared`, through pauses and changes of runner. The archiver wraps each shipment in `repo_lease`. A prune
+takes the exclusive lock with `acquire_exclusive`, and releases it with `release_exclusive`.
 
 Invariants:
 * the exclusive lock is granted only while no other job or lease has a claim, and blocks new claims;
 * `generation` rises with each exclusive lock. Index data read under another generation must be read again;
-* a lease holder calls `protect_segment` before it writes a segment that names packs. Prunes keep those even after the lease.
+* a lease holder calls `protect_segment` before it writes a segment that names packs. Prunes keep those even after the
+  lease.
 """
 
 from __future__ import annotations
@@ -191,7 +192,10 @@ async def forget_pending(dr: DrContext, repo: str, job: RunningJob, segments: Co
 
 
 async def acquire_exclusive(dr: DrContext, repo: str, job: RunningJob) -> None:
-    """Takes the exclusive lock until `release_exclusive` or the job's end. Raises Busy while other jobs use the repository."""
+    """Takes the exclusive lock until `release_exclusive` or the job's end.
+
+    Raises Busy while other jobs use the repository.
+    """
 
     def lock_exclusively(lock: RepoLock) -> RepoLock:
         if others := sorted({*lock.jobs, lock.closed_by or job.id} - {job.id}):
@@ -208,7 +212,10 @@ async def acquire_exclusive(dr: DrContext, repo: str, job: RunningJob) -> None:
 
 
 async def release_exclusive(dr: DrContext, repo: str, job: RunningJob) -> bool:
-    """Releases the job's exclusive lock. Returns whether it was still held, so that nobody entered since `acquire_exclusive`."""
+    """Releases the job's exclusive lock.
+
+    Returns whether it was still held, so that nobody entered since `acquire_exclusive`.
+    """
     record = await repo_locks(dr).find(repo)
     if record is None or record.value.closed_by != job.id:
         return False

@@ -2,8 +2,8 @@
 
 Every call first checks what exists, so it is idempotent. A large version resumes after its last staged block.
 
-Invariant: a caller that restores only some versions of a key restores their `iter_latest_pending` version first. So an older
-version never becomes the current one, wherever the restore stops.
+Invariant: a caller that restores only some versions of a key restores their `iter_latest_pending` version first. So an
+older version never becomes the current one, wherever the restore stops.
 """
 
 from __future__ import annotations

@@ -164,7 +164,8 @@ def _describe_user(row: UserRow, view: ControlView) -> Entry:
 
 
 def _format_policies(view: ControlView, kind: Entity, name: str) -> str:
-    return f"{kind.label} {name} with the policies {', '.join(Entity.POLICY.list_referenced(view.iam(kind, name))) or 'none'}"
+    policies = ", ".join(Entity.POLICY.list_referenced(view.iam(kind, name))) or "none"
+    return f"{kind.label} {name} with the policies {policies}"
 
 
 def _describe_role(view: ControlView, name: str) -> Entry:

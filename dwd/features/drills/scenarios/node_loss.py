@@ -48,7 +48,8 @@ class KilledNode:
             await drill.poll_until("a verification", partial(scratch.dwctl, "cluster", "verify"), is_fully_redundant),
         )
         await drill.note(
-            f"redundancy was verified on the devices; it was reduced for at most {format_recovery_time(drill.elapsed())}"
+            "redundancy was verified on the devices; "
+            f"it was reduced for at most {format_recovery_time(drill.elapsed())}"
         )
         await probes.write(bucket)
         probes.record_rpo(

@@ -47,7 +47,8 @@ def describe_next_action(entry: Entry, job: str) -> str:
         missing = counted(entry.input["count"] - len(entry.replies), "more operator")
         return f"{missing} with role {entry.input['role']} must approve: dwctl runbook approve {job} {place}"
     if want == ANSWER:
-        return f"answer with: dwctl runbook answer {job} {'|'.join(map(quote_for_shell, choices(entry))) or 'TEXT'} {place}"
+        answers = "|".join(map(quote_for_shell, choices(entry))) or "TEXT"
+        return f"answer with: dwctl runbook answer {job} {answers} {place}"
     if is_script_running(entry):
         return f"dwctl is running the script; if that process died: dwctl runbook answer {job} done|again|fail {place}"
     if want == SCRIPT:

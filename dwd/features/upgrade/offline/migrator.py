@@ -143,7 +143,10 @@ class Migrator:
         return [replace(run, seconds=self.clock.monotonic() - began) for run in runs]
 
     def record(self, runs: Sequence[Run]) -> None:
-        """Records the results of `rename_settings` in the history. This is separate because the files have different owners."""
+        """Records the results of `rename_settings` in the history.
+
+        This is separate because the files have different owners.
+        """
         for run in runs:
             if run.direction is Direction.FORWARD:
                 self.history.add(self._build_history_row(run))

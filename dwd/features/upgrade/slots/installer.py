@@ -43,7 +43,8 @@ def install(
     """Installs an artifact. `libraries` is an environment that provides any dependencies that the artifact lacks.
 
     `report` gets a line before each slow step.
-    Raises AlreadyExists for another build of the release, and as `Artefact.open` and `ReleaseDirectory.lock_for_change` do.
+    Raises AlreadyExists for another build of the release, and as `Artefact.open` and `ReleaseDirectory.lock_for_change`
+    do.
     """
     lent = libraries and environment.libraries_of(libraries)
     with release_dir.lock_for_change(), Artefact.open(path, release_dir.read_trusted_keys()) as artefact:

@@ -246,7 +246,7 @@ class Shard:
         return self._strong_buckets
 
     def admit(self, bucket: str, key: bytes, epoch: int) -> None:
-        """Checks that a local write is allowed. Raises Unavailable geo.region_closed, or as `check_key_writable` does."""
+        """Checks that a local write is allowed. Raises Unavailable geo.region_closed, or like `check_key_writable`."""
         if self._refusal is None:
             row = self.tx.row("SELECT refusal FROM write_gate") if schema.is_supported(self.tx) else None
             self._refusal = "" if row is None else row[0]

@@ -1,7 +1,7 @@
 """Defines the transport (`Carrier`) and encoding (`Codec`) interfaces of a multiplexed stream.
 
 Implementations of `Carrier`: gRPC streams (`dwd.net.rpc.exchange.grpc_carriers`), a pair in memory and a faulty one
-(`tests/fakes/carriers.py`). `tests/contract/test_carriers.py` tests their common contract.
+(`tests/support/fakes/carriers.py`). `tests/contract/test_carriers.py` tests their common contract.
 """
 
 from __future__ import annotations

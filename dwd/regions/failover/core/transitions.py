@@ -36,7 +36,10 @@ def begin(charter: FederationConfig, record: Failover) -> FederationConfig:
         return charter
     for existing in charter.failovers:
         if existing.outcome is Outcome.RUNNING:
-            hint = f"wait for it, or cancel it with `dwctl region undrain {charter.region_by_number(existing.source).name}`"
+            hint = (
+                "wait for it, or cancel it with "
+                f"`dwctl region undrain {charter.region_by_number(existing.source).name}`"
+            )
             raise Conflict("failover.under_way", f"failover {existing.name} is in progress", hint=hint)
     source = _require_active(charter, record.source)
     _require_target(charter, record.target)

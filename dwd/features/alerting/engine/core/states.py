@@ -84,7 +84,7 @@ def retire(draft: Draft, own: Iterable[Alert], rules: Mapping[str, Rule]) -> Wor
 def acknowledge(
     draft: Draft, names: Sequence[str], rules: Mapping[str, Rule], *, by: str, comment: str
 ) -> Work[list[Alert]]:
-    """Acknowledges the named alerts that are firing, and returns all named alerts. Raises whatever `find_open_alerts` raises."""
+    """Acknowledges the named alerts that are firing, and returns all named. Raises like `find_open_alerts`."""
     chosen, comment = find_open_alerts(draft, names, rules), checked_comment(comment)
     changed = (
         replace(

@@ -76,7 +76,10 @@ _FAILED_CLOSED = counter(
 
 
 class RequestAuditor:
-    """Implements the middleware's audit hook. `require_space` is a quota, `observe` an observer, and `work` ends periods."""
+    """Implements the middleware's audit hook.
+
+    `require_space` is a quota, `observe` an observer, and `work` ends periods.
+    """
 
     name = "audit.witness"
     idle_seconds = REFUSALS_SECONDS / 4

@@ -113,7 +113,10 @@ class NumbersAsText:
         self._deferred: set[str] = set()
 
     def add_samples(self, texts: set[str], deferred_max: int = 0) -> None:
-        """Samples values, deferring up to `deferred_max` until `require_plain_text`. A typed column never needs them examined."""
+        """Samples values, deferring up to `deferred_max` until `require_plain_text`.
+
+        A typed column never needs them examined.
+        """
         self._missing |= texts & MISSING
         self._deferred |= texts - MISSING
         if len(self._deferred) > deferred_max:
