@@ -127,7 +127,7 @@ class Applier:
         self._halted = False
         self._start_batch()
 
-    def close_files(self) -> None:
+    def rest(self) -> None:
         """Queues closing the machine's files, without waiting. The next use reopens them."""
         if not self._closed:
             self._open_machines.mark_closed(self)

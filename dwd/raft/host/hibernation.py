@@ -302,7 +302,7 @@ class Hibernation:
                 self._heard.setdefault(node, self._ticks)
         replica.dormant = True
         replica.core.forget_entries()
-        replica.applier.close_files()
+        replica.applier.rest()
         HIBERNATIONS.add(1, to="resting")
 
     # -- bookkeeping --------------------------------------------------------------------------------------------

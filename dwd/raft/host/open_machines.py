@@ -11,7 +11,7 @@ from typing import Protocol
 
 
 class Evictable(Protocol):
-    def close_files(self) -> None:
+    def rest(self) -> None:
         """Closes the files after the current work, without waiting."""
         ...
 
@@ -30,7 +30,7 @@ class OpenMachines:
         self._open.move_to_end(id(machine))
         while len(self._open) > self._limit:
             _, oldest = self._open.popitem(last=False)
-            oldest.close_files()
+            oldest.rest()
 
     def mark_closed(self, machine: Evictable) -> None:
         self._open.pop(id(machine), None)
