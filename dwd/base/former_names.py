@@ -12,6 +12,7 @@ BYTES_PER_SECOND_MIN = 60_000
 FORM_SECONDS = 10.0
 PASS_SECONDS = ORPHAN_GRACE_SECONDS + 60.0
 ROOM_SECONDS = 600.0
+UNWANTED = "rich"
 
 
 def require_in_window(version: int, what: str, *, series: str = "") -> None:

@@ -11,8 +11,6 @@ YOUNG_ONLY = (10_000, 1_000_000, 1_000_000)
 
 That frees the discarded first copy of each dataclass with slots, and later imports reuse its memory.
 """
-UNWANTED = "rich"
-"""Has no effect. The name remains for programs written against 1.2."""
 
 
 @contextmanager
