@@ -48,6 +48,7 @@ class Remotes:
         self._clock = clock
         self._rng = rng
         self._servers: dict[tuple[str, bytes], Server] = {}
+        self._creating_server = asyncio.Lock()
         self._features: WeakValueDictionary[tuple[str, str], StoredFeatures] = WeakValueDictionary()
         self._opened: dict[str, tuple[bytes, Keys]] = {}
 
@@ -92,8 +93,9 @@ class Remotes:
         return cached[1]
 
     async def close(self) -> None:
-        for server in self._servers.values():
-            await server.close()
+        async with self._creating_server:
+            for server in self._servers.values():
+                await server.close()
 
     def credentials(self, row: RemoteRow) -> Credentials:
         """Returns the remote's credentials provider, which uses either stored keys or the host's."""
@@ -116,7 +118,9 @@ class Remotes:
 
     async def _ensure_server(self, row: RemoteRow) -> Server:
         """Returns the remote's shared connection pool. Changing its CA creates a new pool."""
-        server = self._servers.get((row.name, row.authority))
-        if server is None:
-            server = self._servers.setdefault((row.name, row.authority), await self.create_server(row.authority))
-        return server
+        key = (row.name, row.authority)
+        if key not in self._servers:
+            async with self._creating_server:
+                if key not in self._servers:
+                    self._servers[key] = await self.create_server(row.authority)
+        return self._servers[key]
