@@ -63,7 +63,7 @@ async def roll_back(context: UpgradeContext, job: RunningJob, upgrade: Upgrade, 
     if trouble := await rollout.run():
         raise await stop(context, job, upgrade, trouble.reason)
     await node_upgrader.withdraw_restart_notices(context, job)
-    return await save_upgrade(context, job, replace(upgrade, phase=Phase.ROLLED_BACK, straggler=rollout.straggler))
+    return await save_upgrade(context, job, replace(upgrade, phase=Phase.ROLLED_BACK))
 
 
 @asynccontextmanager

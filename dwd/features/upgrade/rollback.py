@@ -25,8 +25,6 @@ from dwd.features.upgrade.context import UpgradeContext
 from dwd.features.upgrade.core.arguments import bad_arguments
 from dwd.features.upgrade.core.values import FINALIZE, ROLLBACK, Method, Phase, Upgrade
 from dwd.features.upgrade.ports import Downgrader
-from dwd.features.upgrade.preflight import inspect_nodes
-from dwd.features.upgrade.rollout import FIRST_RUNNER
 from dwd.meta.core.control.commands import AskJob
 from dwd.meta.core.control.job_rows import JobWish
 from dwd.meta.core.control.rows import NodeRow
@@ -39,8 +37,6 @@ ASKED_AT_ONCE = 64
 CHECK_SECONDS = 4.0
 """The status waits this long for the plan of a rollback. It must also work while the cluster is broken."""
 UNCHECKED = "unknown: the checks did not finish; run `dwctl upgrade rollback --dry-run`"
-FINALIZED = "(finalised at dwd "  # stored text
-"""Release 1.0 quotes this from a node's data and identity when it refuses them. Lowering the version fixes that."""
 
 
 @frozen
@@ -68,9 +64,6 @@ class RollbackKind:
         lowers = needs_version_downgrade(upgrade)
         lowering = await self._plan_lowering(upgrade) if lowers else ()
         await self._require_installed(upgrade)
-        if lowers and not force and Release.parse(upgrade.source) < FIRST_RUNNER:
-            await self._require_known_settings(upgrade)
-        last = f"{upgrade.source} cannot run this job, so the last node is switched after the job finishes"
         return JobPlan(
             steps=(TAKE_OVER, LOWER, WAVES) if lowers else (TAKE_OVER, WAVES),
             lines=(
@@ -79,7 +72,6 @@ class RollbackKind:
                     "the upgrade is kept"
                 ),
                 *lowering,
-                *((last,) if Release.parse(upgrade.source) < FIRST_RUNNER else ()),
             ),
             warnings=("forced: nodes restart even if writes may fail, and without waiting for repair",)
             if force
@@ -104,12 +96,12 @@ class RollbackKind:
 
     async def verify(self, job: RunningJob) -> None:
         upgrade = await abort.load_owned_upgrade(self._context, job)
-        if upgrade.straggler is None:
-            job.conclude(f"every node runs {upgrade.source} again")
-        else:
+        if skipped := await self._list_nodes_on_third_release(upgrade):
             job.conclude(
-                f"{upgrade.straggler.node} is now switching to {upgrade.source}; all other nodes already run it"
+                f"the rollback to {upgrade.source} skipped the nodes that run another release: {first_few(skipped)}"
             )
+        else:
+            job.conclude(f"every node runs {upgrade.source} again")
 
     async def cancelled(self, job: RunningJob) -> None:
         await abort.handle_cancellation(self._context, job)
@@ -145,8 +137,7 @@ class RollbackKind:
 
         A node on a third release is not taken back, and one of a later series could not even start afterwards.
         """
-        nodes, known = (await self._context.cluster.snapshot()).nodes, {"", upgrade.source, upgrade.order.target}
-        if others := sorted(name for name, node in nodes.items() if node.release not in known):
+        if others := await self._list_nodes_on_third_release(upgrade):
             message = (
                 f"the upgrade was to {upgrade.order.target}, but {first_few(others)} switched to another release "
                 "since then"
@@ -154,6 +145,10 @@ class RollbackKind:
             hint = f"switch every node to {upgrade.order.target} first with `dwd slot activate`"
             raise SafetyRefused("upgrade.overtaken", message, hint=hint)
         return await self._way_back.way_back(_get_version(upgrade.source))
+
+    async def _list_nodes_on_third_release(self, upgrade: Upgrade) -> list[str]:
+        nodes, known = (await self._context.cluster.snapshot()).nodes, {"", upgrade.source, upgrade.order.target}
+        return sorted(name for name, node in nodes.items() if node.release not in known)
 
     async def _require_no_finalizing(self, upgrade: Upgrade) -> None:
         row = await self._context.live_job(upgrade.job)
@@ -187,20 +182,6 @@ class RollbackKind:
             raise SafetyRefused(
                 "upgrade.not_installed", f"{upgrade.source} is not installed on {first_few(sorted(lacking))}", hint=hint
             )
-
-    async def _require_known_settings(self, upgrade: Upgrade) -> None:
-        """Raises SafetyRefused if the earlier release rejects a node's settings.
-
-        `dwd migrate` may have renamed some. The last node would otherwise fail when no job is left to resume.
-        """
-        if upgrade.order.method is not Method.SLOTS:
-            return
-        rows, source = self._context.meta.view.topology().nodes, Release.parse(upgrade.source)
-        for site in await inspect_nodes(rows, source, self._context.switcher(Method.SLOTS), fetches=False):
-            reported = site.fitness.faults if site.fitness else ()
-            if faults := [fault for fault in reported if FINALIZED not in fault]:
-                hint = "fix dwd.toml on that node; `dwctl help versions.md` lists the keys that `dwd migrate` renames"
-                raise SafetyRefused("upgrade.settings", f"{source} cannot run on {site.node}: {faults[0]}", hint=hint)
 
 
 async def describe_obstacle(jobs: JobStore) -> str:

@@ -6,11 +6,8 @@ Invariant: a wave begins only when no node upgrade is in progress, and the clust
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
 
-from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
-from dwd.base.releases import Release
 from dwd.base.units import first_few, format_duration
 from dwd.features.slo.core.burns import describe_breach
 from dwd.features.upgrade.context import UpgradeContext
@@ -23,14 +20,11 @@ from dwd.features.upgrade.core.snapshot import (
     explain_quorum_loss,
     explain_unhealthy,
 )
-from dwd.features.upgrade.core.values import NodeUpgrade, Stage, Straggler, Upgrade
+from dwd.features.upgrade.core.values import NodeUpgrade, Stage, Upgrade
 from dwd.features.upgrade.core.waves import next_wave
 from dwd.features.upgrade.node_upgrader import PATIENCE_SECONDS, NodeUpgrader, poll_seconds
 from dwd.features.upgrade.ports import SWITCH_VALID_SECONDS
 from dwd.meta.jobs.kinds import RunningJob
-
-FIRST_RUNNER = Release(1, 1, 0)
-"""No earlier release can run the job of an upgrade."""
 
 
 @frozen
@@ -44,6 +38,9 @@ class RolloutFailure:
 class Rollout:
     """One runner's rollout in one direction. A forced rollback continues even if writes or redundancy suffer."""
 
+    straggler = None
+    """Always None. Programs written against 1.2 may read it."""
+
     def __init__(
         self, context: UpgradeContext, job: RunningJob, upgrade: Upgrade, *, back: bool = False, forced: bool = False
     ) -> None:
@@ -51,8 +48,6 @@ class Rollout:
         self._back, self._forced = back, forced
         self._redundant = not forced and Check.SURVIVAL not in upgrade.order.waived
         self._upgrader = NodeUpgrader(context, job, upgrade, back=back, heals=not forced, holdup=self._find_blocker)
-        self.straggler: Straggler | None = None
-        """This node, if the rollback ended while it still runs the target release."""
 
     async def run(self, only: str = "") -> RolloutFailure | None:
         """Switches every node, or `only` the named one. Returns None on success, or why it cannot continue."""
@@ -77,11 +72,6 @@ class Rollout:
             if not (pending := (pending & {only} if only else pending) - lost.keys()):
                 return self._find_recorded_failure(lost)
             wave, blocker = await self._choose_wave(snapshot, pending, forward)
-            if self._must_stay(wave[0]) and (failure := self._find_recorded_failure(lost)):
-                return failure  # one node must remain that can roll the lost nodes back
-            if not blocker and self._must_stay(wave[0]):
-                self.straggler = await self._as_straggler(wave[0])
-                return None
             if not blocker:
                 await self._upgrader.begin(wave, short=0 if self._redundant else snapshot.short or 0)
             elif (waited := self._context.clock.monotonic() - free_at) > PATIENCE_SECONDS:
@@ -163,12 +153,12 @@ class Rollout:
             node for node in nodes if node.release == self._upgrader.release or (node.is_down and node.name in forward)
         ]:
             return free, ""
-        others = [node.name for node in nodes if not self._must_stay(node)] or list(pending)
-        failed = [name for name in others if name in forward and forward[name].stage is not Stage.DONE]
+        names = [node.name for node in nodes]
+        failed = [name for name in names if name in forward and forward[name].stage is not Stage.DONE]
         sequence, goal = self._context.get_required_order(order.method, back=self._back), self._cluster.weakest_goal()
         if self._back and not failed and sequence is None:  # a broken node blocks all other restarts
-            failed = [node.name for node in nodes if node.name in others and _is_broken(snapshot, node)]
-        wave = next_wave(snapshot, failed or others, goal=goal, at_once=order.at_once, sequence=sequence)
+            failed = [node.name for node in nodes if _is_broken(snapshot, node)]
+        wave = next_wave(snapshot, failed or names, goal=goal, at_once=order.at_once, sequence=sequence)
         while len(wave) > 1 and (explain_unhealthy(snapshot) or await self._find_objection(wave, forced=False)):
             wave = wave[: len(wave) // 2]
         return wave, await self._find_blocker(snapshot, wave, ())
@@ -202,16 +192,6 @@ class Rollout:
 
     async def _find_objection(self, wave: Sequence[NodeSnapshot], *, forced: bool) -> str:
         return "; ".join(await self._cluster.objections([node.row.node for node in wave], forced=forced))
-
-    def _must_stay(self, node: NodeSnapshot) -> bool:
-        """Returns whether the node must keep its release for now, so that one node can still finish the job."""
-        return self._back and node.row.node == self._context.node and Release.parse(self._upgrade.source) < FIRST_RUNNER
-
-    async def _as_straggler(self, node: NodeSnapshot) -> Straggler:
-        installation = None
-        with suppress(DwError):
-            installation = await self._context.switcher(self._upgrade.order.method).look(node.row)
-        return Straggler(node=node.name, switched_unix_ms=installation.switched_unix_ms if installation else None)
 
     async def _read_forward_upgrades(self) -> dict[str, NodeUpgrade]:
         return {

@@ -82,18 +82,12 @@ class PreflightResult:
 
 @frozen
 class Straggler:
-    """The last node of a rollback to a release that cannot run the job. It switches itself once the job is over."""
+    """The last node of a rollback to 1.0, as release 1.1 stored it. This release does not act on it."""
 
     node: str
     switched_unix_ms: int | None = None
-    """The last switch time that the supervisor reported when this request was made.
-
-    Any later switch cancels the request, so that it cannot undo an operator's switch.
-    """
     ordered: bool = False
-    """Whether the switch is known to have been requested."""
     tries: int = 0
-    """The number of hook calls so far. Switches through a supervisor are not counted."""
 
 
 @frozen

@@ -17,7 +17,7 @@ from dwd.features.upgrade.core.values import FINALIZE, ROLLBACK, Phase, Stage
 from dwd.meta.core.absences import AbsenceKind, Notice, absence_command, absences
 from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.slo_counters.commands import TallySum
-from tests.support.fakes.upgrade_site import FIRST, NEW, OLD, Flaws, Site
+from tests.support.fakes.upgrade_site import NEW, OLD, Flaws, Site
 from tests.support.features.upgrades import (
     failed,
     impatient,  # noqa: F401 - a fixture
@@ -85,15 +85,14 @@ async def test_canary_goes_back_by_itself_when_it_is_flawed(flaws: Flaws, soak: 
 
 @pytest.mark.campaign
 @virtually
-async def test_canary_goes_back_when_it_crashes_after_nine_minutes_even_as_the_only_runner() -> None:
-    site = Site(source=FIRST, target=OLD)
-    await site.activate("n3", OLD)
+async def test_canary_goes_back_when_it_crashes_after_nine_minutes() -> None:
+    site = Site()
+    await site.activate("n3", NEW)
     job = await site.start(soak="600")
     await asyncio.sleep(545)
     site.crash("n3")
     failed(await site.cluster.over(job), "upgrade.rolled_back", "n3 failed: its daemon exited after 9 min")
-    await site.until(lambda: site.releases() == {FIRST}, 30)
-    is_at(site, FIRST, Phase.ROLLED_BACK)
+    is_at(site, OLD, Phase.ROLLED_BACK)
 
 
 @virtually
@@ -287,36 +286,27 @@ async def test_rollback_takes_over_a_job_that_is_in_the_middle_of_a_node() -> No
 
 
 @virtually
-async def test_from_the_first_release_and_back_and_there_again() -> None:
-    site = Site(source=FIRST, target=OLD)
-    await site.activate("n1", OLD)
+async def test_upgrade_with_a_manual_canary_can_be_rolled_back_and_repeated() -> None:
+    site = Site()
+    await site.activate("n1", NEW)
     await refused("upgrade.canary", site.start(canary="n2"))
     await site.run()
-    is_at(site, OLD, Phase.UPGRADED)
-    row = await site.run(ROLLBACK)
-    assert site.upgrade.straggler is not None
-    last = site.upgrade.straggler.node
-    assert row.result.startswith(f"{last} is now switching")
-    site.on_switch = site.crash  # it never writes that it has ordered its switch
-    await site.until(lambda: site.releases() == {FIRST}, 30)
-    site.on_switch = lambda _name: None
-    assert not site.upgrade.straggler.ordered
-    await site.activate(last, OLD)
-    await asyncio.sleep(20)
-    assert site.machines[last].runs == OLD, "the old order does not undo the operator's switch"
+    is_at(site, NEW, Phase.UPGRADED)
+    assert (await site.run(ROLLBACK)).result == f"every node runs {OLD} again"
+    is_at(site, OLD, Phase.ROLLED_BACK)
     await site.run()
-    is_at(site, OLD, Phase.UPGRADED)
+    is_at(site, NEW, Phase.UPGRADED)
     assert [one.number for one in await site.store.history()] == [1, 2]
 
 
 @virtually
 async def test_the_only_node_of_a_cluster_is_upgraded_and_goes_back() -> None:
-    site = Site(source=FIRST, target=OLD, zones="a")
-    await site.activate("n1", OLD)
+    site = Site(zones="a")
+    await site.activate("n1", NEW)
     await site.run(waive="quorum")
-    assert site.upgrade.source == FIRST
+    assert site.upgrade.source == OLD
     await site.run(ROLLBACK)
-    await site.until(lambda: site.releases() == {FIRST}, 30)
+    assert site.releases() == {OLD}
 
 
 @virtually

@@ -19,8 +19,7 @@ from dwd.features.upgrade import node_upgrader
 from dwd.features.upgrade.core import preflight
 from dwd.features.upgrade.core.preflight import Daemon
 from dwd.features.upgrade.core.status import upgrade_status
-from dwd.features.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, Stage
-from dwd.features.upgrade.post_upgrade import TRIES_MAX
+from dwd.features.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, Stage, Straggler
 from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.rows import NodeRow, Role
 from tests.support.fakes.upgrade_site import CATCH_UP_SECONDS, FIRST, NEW, OLD, START_SECONDS, Site
@@ -77,16 +76,14 @@ async def test_version_is_not_lowered_when_no_supervisor_could_take_a_node_back(
 
 
 @virtually
-async def test_version_is_not_lowered_while_the_first_release_cannot_read_a_nodes_settings() -> None:
-    site = Site(source=FIRST, target=OLD)
+async def test_rollback_names_the_nodes_that_it_leaves_on_a_third_release() -> None:
+    site = Site(source=FIRST, target=OLD, zones="a")
     await site.activate("n1", OLD)
-    await finalized(site)
-    for machine in site.machines.values():
-        machine.faults = ("node.identity_dir: identity.json has format '2 (finalised at dwd 1.1)'",)
-    site.machines["n2"].faults = ("postgres: no such section",)
-    assert "n2: postgres" in (await refused("upgrade.settings", site.start(ROLLBACK))).message
-    site.machines["n2"].faults = ()
-    await site.start(ROLLBACK)
+    await site.run(soak="0", waive="quorum")
+    await site.activate("n1", "1.3.0")
+    row = await site.run(ROLLBACK)
+    assert site.releases() == {"1.3.0"}
+    assert row.result == "the rollback to 1.0.0 skipped the nodes that run another release: n1"
 
 
 @virtually
@@ -203,14 +200,15 @@ async def test_canary_fails_when_its_hook_stops_runner_after_runner(monkeypatch:
 
 
 @virtually
-async def test_last_node_of_a_rollback_gives_up_when_its_hook_only_stops_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    site = Site(source=FIRST, target=OLD, zones="a")
-    await site.activate("n1", OLD)
-    await site.run(soak="0", waive="quorum", method="hook")
-    calls = hook_that_stops_its_caller(site, monkeypatch)
-    await site.run(ROLLBACK)
-    await asyncio.sleep(30)
-    assert len(calls) == TRIES_MAX
+async def test_no_node_switches_itself_when_an_old_record_names_it_as_straggler() -> None:
+    site = Site(zones="a")
+    await site.run(soak="0", waive="quorum")
+    straggler = Straggler(node="n1")
+    await site.store.change(
+        1, lambda old: replace(old, source=FIRST, phase=Phase.ROLLED_BACK, straggler=straggler), fence=None
+    )
+    await asyncio.sleep(20)
+    assert (site.releases(), site.upgrade.straggler) == ({NEW}, straggler)
 
 
 async def test_a_runbook_is_no_way_for_an_operator_to_finalise() -> None:

@@ -17,7 +17,7 @@ from dwd.meta.core.apply import Command
 from dwd.meta.core.control.commands import CreateJob, LeaseJob
 from dwd.meta.core.control.job_rows import JobState
 from tests.support.fakes.job_cluster import JobNode
-from tests.support.fakes.upgrade_site import FIRST, OLD, Flaws, Site
+from tests.support.fakes.upgrade_site import NEW, Flaws, Site
 from tests.support.fakes.virtual_time import run_mortally
 from tests.support.jobs.harness import AFTERMATH_SECONDS, PAUSE_SECONDS
 
@@ -54,14 +54,14 @@ async def forth() -> tuple[Site, JobId]:
     return site, await site.start(soak="4")
 
 
-async def forth_from_the_first_release() -> tuple[Site, JobId]:
-    site = Site(source=FIRST, target=OLD)
-    await site.activate("n2", OLD)
+async def forth_with_a_manual_canary() -> tuple[Site, JobId]:
+    site = Site()
+    await site.activate("n2", NEW)
     return site, await site.start(soak="0")
 
 
-async def back_to_the_first_release() -> tuple[Site, JobId]:
-    site, job = await forth_from_the_first_release()
+async def back_on_request() -> tuple[Site, JobId]:
+    site, job = await forth_with_a_manual_canary()
     await site.cluster.over(job)
     return site, await site.start(ROLLBACK)
 
@@ -77,7 +77,7 @@ async def once(story: Story, harm: Harm) -> None:
     site.cluster.hook = lambda node, command, when: harm.strike(site, node, command, when)
     row = await site.cluster.over(job)
     await asyncio.sleep(AFTERMATH_SECONDS + (PAUSE_SECONDS if harm.what == "pause" else 0))
-    if story in {forth, forth_from_the_first_release} and row.state is JobState.FAILED:
+    if story in {forth, forth_with_a_manual_canary} and row.state is JobState.FAILED:
         assert "n2 failed: its daemon exited" in row.error, "only a canary that dies in its soak fails an upgrade"
     else:
         assert row.state is (JobState.FAILED if story is back_by_itself else JobState.DONE), row.error
@@ -105,6 +105,6 @@ def survive(story: Story) -> int:
 
 
 @pytest.mark.campaign
-@pytest.mark.parametrize("story", [forth, forth_from_the_first_release, back_to_the_first_release, back_by_itself])
+@pytest.mark.parametrize("story", [forth, forth_with_a_manual_canary, back_on_request, back_by_itself])
 def test_upgrade_survives_every_harm_at_every_step(story: Story) -> None:
     assert survive(story) > 200
