@@ -29,17 +29,17 @@ def _forgetful(decree: Decree, motion: Motion) -> Decree:
 
 
 PLANTED: dict[str, tuple[str, Any]] = {
-    "promise-broken": ("dwd.meta.core.shard.strong.votes.voted", _faithless),
+    "promise-broken": ("dwd.meta.core.shard.strong.votes.compute_next_vote", _faithless),
     "minority-decides": ("dwd.regions.strong.core.bucket_config.quorum", lambda *_: 1),
-    "bytes-in-one-region": ("dwd.regions.strong.core.bucket_config.copies", lambda *_: 1),
+    "bytes-in-one-region": ("dwd.regions.strong.core.bucket_config.required_copies", lambda *_: 1),
     "first-vote-counts": ("dwd.regions.strong.core.decrees.newest", lambda votes: votes[0]),
     "unchosen-is-read": ("dwd.regions.strong.core.decrees.is_chosen", lambda _: True),
-    "draft-judged-twice": ("dwd.regions.strong.core.decrees.amended", _forgetful),
+    "draft-judged-twice": ("dwd.regions.strong.core.decrees.apply_proposal", _forgetful),
     "order-by-clock": ("dwd.regions.strong.core.decrees.next_dot", lambda *_: 0),
     "local-listing": ("dwd.regions.strong.reader.StrongReader.settle_range", AsyncMock(return_value={})),
-    "old-disks-vote": ("dwd.regions.strong.vote_recovery.VoteRecovery.require", AsyncMock()),
+    "old-disks-vote": ("dwd.regions.strong.vote_recovery.VoteRecovery.require_recovered", AsyncMock()),
     "old-disks-learn-nothing": ("dwd.meta.core.shard.strong.votes.adopt", lambda *_: None),
-    "bytes-not-fetched": ("dwd.regions.strong.payload_transfer.PayloadTransfer.show", AsyncMock()),
+    "bytes-not-fetched": ("dwd.regions.strong.payload_transfer.PayloadTransfer.apply_chosen", AsyncMock()),
 }
 
 

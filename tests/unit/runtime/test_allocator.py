@@ -15,10 +15,10 @@ from tests.support.fakes.manual_clock import ManualClock
 
 PROGRAM = """
 import asyncio, ctypes, sys
-from dwd.runtime.allocator import TrimWorker, give_memory_back, holes_bytes
+from dwd.runtime.allocator import TrimWorker, configure_malloc, holes_bytes
 def resident():
     return int(open("/proc/self/statm").read().split()[1]) * 4096
-assert give_memory_back()
+assert configure_malloc()
 malloc, free = ctypes.CDLL(None).malloc, ctypes.CDLL(None).free
 malloc.restype, free.argtypes = ctypes.c_void_p, (ctypes.c_void_p,)
 held = [malloc(8_192) for _ in range(16_384)]
@@ -39,9 +39,9 @@ def test_holes_in_the_heap_are_given_back_when_they_are_large() -> None:
 
 STARTING = """
 import contextlib, threading
-from dwd.runtime.allocator import _trim_all_heaps, give_memory_back, keeping_no_spare_memory
-give_memory_back()
-for manager in (keeping_no_spare_memory, contextlib.nullcontext):
+from dwd.runtime.allocator import _trim_all_heaps, configure_malloc, trim_eagerly
+configure_malloc()
+for manager in (trim_eagerly, contextlib.nullcontext):
     with manager():
         thread = threading.Thread(target=lambda: [b"x" * size for size in [4_000_000] * 3])
         thread.start(), thread.join()

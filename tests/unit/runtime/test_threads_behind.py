@@ -10,9 +10,9 @@ import pytest
 
 PROGRAM = """
 import os
-from dwd.runtime.threads import put_threads_behind, started_pool
-pool = started_pool(1, "test")
-put_threads_behind()
+from dwd.runtime.threads import deprioritize_other_threads, start_thread_pool
+pool = start_thread_pool(1, "test")
+deprioritize_other_threads()
 print(os.sched_getscheduler(0), pool.submit(os.sched_getscheduler, 0).result())
 """
 

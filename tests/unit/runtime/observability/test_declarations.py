@@ -102,11 +102,11 @@ def test_each_counter_and_histogram_is_fed_and_only_with_its_declared_labels() -
     for module, tree in modules().items():
         keywords = {call.func: {one.arg for one in call.keywords} for call in calls(tree)}
         for use in ast.walk(tree):
-            if isinstance(use, ast.Attribute) and use.attr in {"add", "record", "follow"}:
+            if isinstance(use, ast.Attribute) and use.attr in {"add", "record", "include_totals"}:
                 fed = meant(module, use.value)
                 if isinstance(fed, Cumulative):
                     unfed.discard(fed.name)
-                    if use.attr != "follow" and keywords.get(use, set()) != set(fed.labels):
+                    if use.attr != "include_totals" and keywords.get(use, set()) != set(fed.labels):
                         wrong.append(f"{module}:{use.lineno} feeds {fed.name}, which has {fed.labels}")
     assert wrong == []
     assert unfed == set()
