@@ -24,7 +24,7 @@ rules:
           - focus-metavariable: $CONDITION
       - patterns: # these choose among literals, and are declared to
           - pattern: $CHOOSE(...)
-          - metavariable-regex: {metavariable: $CHOOSE, regex: '(.*\.)?(own_rows|table_of|of_kinds|schema_of|_buckets)$'}
+          - metavariable-regex: {metavariable: $CHOOSE, regex: '(.*\.)?(own_rows_sql|table_of|kinds_condition|schema_of|_buckets)$'}
     pattern-propagators:
       - {pattern: $PIECES.append($PIECE), from: $PIECE, to: $PIECES}
       - {pattern: $PIECES.extend($PIECE), from: $PIECE, to: $PIECES}

@@ -19,7 +19,7 @@ class Place(Enum):
 
     DWD = ("dwd.node.cli:app",)
     DWCTL = ("dwctl.main:command_tree", "dwctl.main:app")
-    ADD_SHARED_FLAGS = ("dwctl.cmdline.tree:built",)
+    ADD_SHARED_FLAGS = ("dwctl.cmdline.tree:build_command_tree", "dwctl.cmdline.tree:built")
     EXITS = ("dwd.base.exits:Exit",)
     EXIT_OF_ERROR = ("dwd.base.exits:exit_code",)
     BASE_ERROR = ("dwd.base.errors:DwError",)
