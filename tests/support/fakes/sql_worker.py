@@ -6,6 +6,7 @@ import asyncio
 import fnmatch
 import json
 from collections.abc import AsyncIterator, Iterator, Mapping
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from decimal import Decimal
 from pathlib import Path
@@ -22,6 +23,7 @@ from dwd.features.sql.engine.pool import WorkerPool
 from dwd.features.sql.ports import Engine, Files, Sources, Tables
 from dwd.runtime.clock import SystemClock
 
+ENDLESS = "select sum(a.range + b.range) from range(1000000000) a, range(1000000) b"
 PATIENT = Limits(seconds=120.0, sandbox_required=False)
 """No test may fail because the machine is slow, or its kernel offers no sandbox."""
 
@@ -122,3 +124,14 @@ def sql(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sql]:
         made = Sql(runner, tmp_path_factory.mktemp("sql"))
         yield made
         runner.run(made.pool.close())
+
+
+@asynccontextmanager
+async def running(pool: WorkerPool, text: str = ENDLESS) -> AsyncIterator[tuple[int, AsyncIterator[Part]]]:
+    """Gives the pid of a worker that has begun its answer, and the rest of that."""
+    async with pool.run(Statement(text=text), sources_of(), PATIENT, judge=lambda _: None) as parts:
+        while not isinstance(await anext(parts), Head):
+            pass
+        (run,) = pool._runs
+        assert run.ready is not None
+        yield run.ready.process, parts

@@ -9,7 +9,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Callable
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -18,7 +18,7 @@ import pytest
 
 from dwd.base.errors import DwError
 from dwd.base.units import MIB
-from dwd.features.sql.core.answers import Head, Part, Progress
+from dwd.features.sql.core.answers import Part, Progress
 from dwd.features.sql.core.frames import Protection
 from dwd.features.sql.core.statements import Limits, Statement
 from dwd.features.sql.engine import template
@@ -26,9 +26,8 @@ from dwd.features.sql.engine.pool import KEPT_FREE_BYTES, START_SECONDS, WorkerP
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.processes import resident_bytes
 from tests.support.fakes.manual_clock import ManualClock
-from tests.support.fakes.sql_worker import PATIENT, Sql, collect, sources_of
+from tests.support.fakes.sql_worker import PATIENT, Sql, collect, running, sources_of
 
-ENDLESS = "select sum(a.range + b.range) from range(1000000000) a, range(1000000) b"
 SPILLING = "select count(*) from (select md5(range::varchar) m from range(1000000) group by m)"
 SMALL = replace(PATIENT, memory_bytes=80 * MIB, threads=1)
 ONE = Statement(text="select 1")
@@ -38,17 +37,6 @@ async def until(condition: Callable[[], object]) -> None:
     async with asyncio.timeout(60):
         while not condition():  # noqa: ASYNC110 - it waits for other processes
             await asyncio.sleep(0.01)
-
-
-@asynccontextmanager
-async def running(pool: WorkerPool, text: str = ENDLESS) -> AsyncIterator[tuple[int, AsyncIterator[Part]]]:
-    """Gives the pid of a worker that has begun its answer, and the rest of that."""
-    async with pool.run(Statement(text=text), sources_of(), PATIENT, judge=lambda _: None) as parts:
-        while not isinstance(await anext(parts), Head):
-            pass
-        (run,) = pool._runs
-        assert run.ready is not None
-        yield run.ready.process, parts
 
 
 async def failure_of(parts: AsyncIterator[Part]) -> DwError:
@@ -247,7 +235,9 @@ async def test_a_dead_template_is_replaced_while_its_socket_is_still_open(
 async def test_workers_die_with_the_daemon_and_their_files_are_removed(tmp_path: Path) -> None:
     program = f"""
 import asyncio, os, pathlib
-from tests.unit.features.sql.engine.test_pool import SystemClock, WorkerPool, running
+from dwd.features.sql.engine.pool import WorkerPool
+from dwd.runtime.clock import SystemClock
+from tests.support.fakes.sql_worker import running
 async def main():
     async with running(WorkerPool(pathlib.Path({str(tmp_path)!r}), SystemClock())) as (process, _):
         print(process, flush=True)
