@@ -44,8 +44,8 @@ from dwd.blocks.placement.topology import Topology
 from dwd.blocks.reader import BlockReader, locations
 from dwd.blocks.remote_tiers import AWAY, TierStore
 from dwd.blocks.reports import Reports
-from dwd.blocks.write_faults import WriteFault
-from dwd.blocks.writer import NO_PLACEMENT, BlockWriter, Encoded, NoPlacement, WriteRules
+from dwd.blocks.write_faults import NO_PLACEMENT, NoPlacement, WriteFault
+from dwd.blocks.writer import BlockWriter, Encoded, WriteRules
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability import tracing

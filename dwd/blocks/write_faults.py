@@ -10,9 +10,13 @@ from collections.abc import Mapping
 from enum import Enum
 
 from dwd.base.clock import Clock
+from dwd.base.errors import Busy
 from dwd.base.former_keywords import accept_former_keywords
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
+
+NO_PLACEMENT = "blocks.no_placement"
+"""The error code for a write that would not meet its policy."""
 
 
 class WriteFault(Enum):
@@ -59,3 +63,11 @@ class WriteFaults:
     def forget(self, device: DeviceId) -> None:
         """Clears the fault after a successful write."""
         self._noted.pop(device, None)
+
+
+class NoPlacement(Busy):
+    """There are not enough separate devices for the fragments. `refusers` lists those that refused, and why."""
+
+    def __init__(self, scheme: str, refusers: Mapping[DeviceId, WriteFault]) -> None:
+        super().__init__(NO_PLACEMENT, f"not enough devices for all fragments of a {scheme} block")
+        self.refusers = refusers

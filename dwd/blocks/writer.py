@@ -18,7 +18,7 @@ fragments that a failed or hedged write may have left are recorded in `Leftovers
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
 
@@ -40,7 +40,7 @@ from dwd.blocks.placement.core.losses import domains_by_device, survives_domain_
 from dwd.blocks.placement.core.profiles import Profile
 from dwd.blocks.placement.core.substitutes import choose_substitute, mask_repeated_devices, survives_one_more_loss
 from dwd.blocks.placement.topology import DeviceHealth, Topology, goal_domains
-from dwd.blocks.write_faults import WriteFault, WriteFaults
+from dwd.blocks.write_faults import NoPlacement, WriteFault, WriteFaults
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
@@ -52,8 +52,6 @@ LOOK_SECONDS = 1.0
 """How often a write checks that its pending devices are still up."""
 SILENT_FACTOR = 4.0
 """A destination without a replacement may take this many times as long as the slowest of the others."""
-NO_PLACEMENT = "blocks.no_placement"
-"""The error code for a write that would not meet its policy."""
 
 _HANDOFFS = metrics.counter(
     "dwd.blocks.handoffs",
@@ -61,14 +59,6 @@ _HANDOFFS = metrics.counter(
     "{fragment}",
     needed_by=Audience.ON_CALL,
 )
-
-
-class NoPlacement(Busy):
-    """There are not enough separate devices for the fragments. `refusers` lists those that refused, and why."""
-
-    def __init__(self, scheme: str, refusers: Mapping[DeviceId, WriteFault]) -> None:
-        super().__init__(NO_PLACEMENT, f"not enough devices for all fragments of a {scheme} block")
-        self.refusers = refusers
 
 
 @frozen
@@ -363,9 +353,8 @@ class _BlockWrite:
     def _is_tolerant(self, places: Sequence[DeviceId | None], second: Sequence[DeviceId]) -> bool:
         nodes = {device: view.node for device, view in self.writer.topology.devices().items()}
         every = [*places, *second]
-        return survives_one_more_loss(every, self._intended, nodes, self.encoded.profile.parity) and self._meets_goal(
-            every
-        )
+        parity = self.encoded.profile.parity
+        return survives_one_more_loss(every, self._intended, nodes, parity) and self._meets_goal(every)
 
     def _meets_goal(self, places: Sequence[DeviceId | None]) -> bool:
         if self.terms.goal is Goal.NONE:

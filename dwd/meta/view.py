@@ -9,7 +9,7 @@ import asyncio
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
-from typing import Generic, TypeVar
+from typing import TypeVar
 
 from dwd.base.crdt.notes import Notes
 from dwd.base.errors import DwError, Unavailable
@@ -48,13 +48,12 @@ from dwd.meta.core.control.settings.table import history
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.tx import Reader
 from dwd.meta.store.databases import Readable
+from dwd.meta.versioned_cache import VersionedCache
 
 A = TypeVar("A")
 
 WATCHED = frozenset(Part) - {Part.JOBS, Part.EVENTS, Part.OUTLOOK}
 """The parts that are watched by default. Jobs are excluded because a running job changes every second."""
-CACHED_MAX = 10_000
-"""The most entries in each cache. A full cache is cleared."""
 
 
 class ControlView:
@@ -74,20 +73,20 @@ class ControlView:
         self._remotes: tuple[int, dict[str, RemoteRow]] | None = None
         self._named_keys: tuple[int, dict[str, NamedKeyRow]] | None = None
         self._federation: tuple[int, Federation | None] | None = None
-        self._outlook = _Cache[bytes]()
-        self._record_kinds = _Cache[bool]()
-        self._records = _Cache[tuple[RecordRow, ...]]()
-        self._identities = _Cache[int]()
-        self._buckets = _Cache[BucketRow | None]()
-        self._holders = _Cache[tuple[str, ...]]()
-        self._documents = _Cache[Mapping[str, bytes]]()
-        self._classifications = _Cache[Classification]()
-        self._quotas = _Cache[Quota]()
-        self._federal_quotas = _Cache[Quota]()
-        self._users = _Cache[UserRow | None]()
-        self._keys = _Cache[AccessKeyAnswer]()
-        self._iam = _Cache[Attributes]()
-        self._api_tokens = _Cache[ApiTokenRow | None]()
+        self._outlook = VersionedCache[bytes]()
+        self._record_kinds = VersionedCache[bool]()
+        self._records = VersionedCache[tuple[RecordRow, ...]]()
+        self._identities = VersionedCache[int]()
+        self._buckets = VersionedCache[BucketRow | None]()
+        self._holders = VersionedCache[tuple[str, ...]]()
+        self._documents = VersionedCache[Mapping[str, bytes]]()
+        self._classifications = VersionedCache[Classification]()
+        self._quotas = VersionedCache[Quota]()
+        self._federal_quotas = VersionedCache[Quota]()
+        self._users = VersionedCache[UserRow | None]()
+        self._keys = VersionedCache[AccessKeyAnswer]()
+        self._iam = VersionedCache[Attributes]()
+        self._api_tokens = VersionedCache[ApiTokenRow | None]()
         self._watchers: dict[int, tuple[frozenset[Part], Callable[[], None]]] = {}
         self._next_watcher = 0
         self._changed_parts: set[Part] = set()
@@ -384,20 +383,3 @@ class ControlView:
         for parts, callback in list(self._watchers.values()):
             if parts & changed:
                 callback()
-
-
-class _Cache(Generic[A]):
-    """A bounded cache that is cleared whenever the version of its data changes."""
-
-    def __init__(self) -> None:
-        self._known: dict[str, A] = {}
-        self._version = -1
-
-    def get(self, name: str, version: int, find: Callable[[], A]) -> A:
-        if self._version != version or len(self._known) >= CACHED_MAX:
-            self._known.clear()
-            self._version = version
-        if name in self._known:
-            return self._known[name]
-        value = self._known[name] = find()
-        return value

@@ -69,14 +69,7 @@ async def create_bucket(
     caller = add_node_facts(context, caller)
     require_allowed(Action.CREATE_BUCKET, decide_on_cluster(build_access_request(caller, Action.CREATE_BUCKET, bucket)))
     owner = _choose_owner(context, caller)
-    extra_actions = {
-        Action.PUT_BUCKET_ACL: grants_to_others(acl, owner),
-        Action.PUT_BUCKET_OWNERSHIP_CONTROLS: ownership not in {None, Ownership.ENFORCED},
-    }
-    for action in (*then, *(extra for extra, is_needed in extra_actions.items() if is_needed)):
-        require_allowed(
-            action, decide(build_access_request(caller, action, bucket, owner=owner), BucketRules(owner=owner))
-        )
+    _authorize_initial_settings(caller, bucket, owner, ownership=ownership, acl=acl, then=then)
     await context.gate.await_open(deadline=deadline)
     NEW_BUCKET_NAME.check(bucket)
     documents = await access_documents(context, owner, ownership, acl, deadline=deadline)
@@ -109,6 +102,20 @@ async def create_bucket(
         compression=at_rest.compression,
         encryption=encryption_of(at_rest),
     )
+
+
+def _authorize_initial_settings(
+    caller: Caller, bucket: str, owner: str, *, ownership: Ownership | None, acl: AclSpec | None, then: Sequence[Action]
+) -> None:
+    """Raises PermissionDenied unless the caller may make the settings that come with a new bucket."""
+    extra_actions = {
+        Action.PUT_BUCKET_ACL: grants_to_others(acl, owner),
+        Action.PUT_BUCKET_OWNERSHIP_CONTROLS: ownership not in {None, Ownership.ENFORCED},
+    }
+    for action in (*then, *(extra for extra, is_needed in extra_actions.items() if is_needed)):
+        require_allowed(
+            action, decide(build_access_request(caller, action, bucket, owner=owner), BucketRules(owner=owner))
+        )
 
 
 def _choose_owner(context: Context, caller: Caller) -> str:

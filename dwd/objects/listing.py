@@ -5,15 +5,15 @@ from __future__ import annotations
 from dwd.base.ids import stamp_ms
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.meta.core.shard.queries import ListObjects, ListUploads
-from dwd.meta.core.shard.rows import UploadRow
+from dwd.meta.core.shard.rows import PartRow, UploadRow
 from dwd.objects.access.actions import Action
 from dwd.objects.at_rest import object_encryption
 from dwd.objects.authorisation import authorize_bucket, load_bucket_access
 from dwd.objects.consistency import begin_listing, require_listable, skipped_prefix
 from dwd.objects.context import ROWS_A_PIECE, Context, collect_yielding, listing_headers, object_info
-from dwd.objects.core.checksums import parse_checksum_spec
+from dwd.objects.core.checksums import parse_checksum, parse_checksum_spec
 from dwd.objects.core.headers import decode_if_extended, initiator_of
-from dwd.objects.values import Caller, ListPage, ListRequest, UploadInfo, UploadPage
+from dwd.objects.values import Caller, ListPage, ListRequest, PartInfo, UploadInfo, UploadPage
 
 LIGHT_BYTES_MAX = 256
 LIGHT_ROWS_A_PIECE = 256
@@ -92,4 +92,14 @@ def upload_info(row: UploadRow, owner: str = "") -> UploadInfo:
         owner=owner,
         initiator=initiator_of(row.headers) or owner,
         storage_class=decode_if_extended(row.headers).storage_class,
+    )
+
+
+def build_part_info(row: PartRow) -> PartInfo:
+    return PartInfo(
+        number=row.number,
+        size=row.size,
+        etag=row.etag,
+        modified_unix_ms=stamp_ms(row.modified),
+        checksum=parse_checksum(row.checksum),
     )

@@ -48,7 +48,7 @@ from dwd.objects.core.checksums import (
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.core.names import NEW_KEY, version_name
 from dwd.objects.encryption import Encryption
-from dwd.objects.listing import upload_info
+from dwd.objects.listing import build_part_info, upload_info
 from dwd.objects.new_objects import admit
 from dwd.objects.part_access import authorize_part
 from dwd.objects.put import encode_stored_headers, shard_precondition
@@ -370,9 +370,7 @@ async def list_parts(
     if customer_key:
         check_customer_key(context.keys, access.row, key, upload.sealing, customer_key)
     owner = access.owner_of(decode_headers(upload.headers))
-    return PartPage(
-        upload=upload_info(upload, owner), parts=tuple(_build_part_info(row) for row in rows), truncated=truncated
-    )
+    return PartPage(upload=upload_info(upload, owner), parts=tuple(map(build_part_info, rows)), truncated=truncated)
 
 
 async def _read_all_parts(
@@ -398,13 +396,3 @@ async def _read_parts(
     if answer.upload is None:
         raise _no_such_upload(bucket, key, upload_id)
     return answer.upload, answer.parts, answer.truncated
-
-
-def _build_part_info(row: PartRow) -> PartInfo:
-    return PartInfo(
-        number=row.number,
-        size=row.size,
-        etag=row.etag,
-        modified_unix_ms=stamp_ms(row.modified),
-        checksum=parse_checksum(row.checksum),
-    )

@@ -7,7 +7,7 @@ from dwd.api.s3.errors import S3Error, error_document, error_headers, s3_error
 from dwd.api.s3.exchange import XML_TYPE, Reply
 from dwd.api.s3.sts.documents import error_response
 from dwd.api.s3.telemetry import AccessRecord
-from dwd.base.errors import DwError
+from dwd.base.errors import Busy, DwError
 from dwd.objects.s3protocol.xml_write import element
 
 
@@ -24,6 +24,17 @@ def error_reply(error: DwError, target: str, record: AccessRecord) -> Reply:
     return Reply(
         status=answer.status, headers={"Content-Type": content_type, **error_headers(error, answer)}, body=document
     )
+
+
+def build_overload_response(request_id: str) -> bytes:
+    """Returns the raw 503 response for connections over the limit."""
+    error = Busy("s3.slow_down", "Please reduce your request rate.")
+    document = error_document(error, s3_error(error), resource="", request_id=request_id)
+    head = (
+        f"HTTP/1.1 503 Slow Down\r\nContent-Type: {XML_TYPE}\r\nContent-Length: {len(document)}\r\n"
+        "Retry-After: 1\r\nConnection: close\r\n\r\n"
+    )
+    return head.encode() + document
 
 
 def _render_error_page(error: DwError, answer: S3Error, request_id: str) -> bytes:

@@ -29,9 +29,8 @@ from dwd.api.s3.core.object_headers import reject_unsupported_headers
 from dwd.api.s3.core.query_headers import with_query_headers
 from dwd.api.s3.core.routing import Operation, route
 from dwd.api.s3.cross_origin import preflight, with_cors
-from dwd.api.s3.error_replies import error_reply
-from dwd.api.s3.errors import error_document, s3_error
-from dwd.api.s3.exchange import XML_TYPE, Exchange, LoadIssuer, Reply
+from dwd.api.s3.error_replies import build_overload_response, error_reply
+from dwd.api.s3.exchange import Exchange, LoadIssuer, Reply
 from dwd.api.s3.main_server import MainServer, OtherRegions
 from dwd.api.s3.middleware import build_middleware_request, run_request
 from dwd.api.s3.minio.endpoints import ENDPOINT_OPERATION, answer_endpoint, is_minio_endpoint
@@ -155,7 +154,7 @@ class S3Server:
             tls=options.tls,
             plain_too=options.plain_too,
             backlog=options.backlog,
-            refusal=self._build_overload_response(),
+            refusal=build_overload_response(self._generate_id()),
             proxies=options.proxies,
         )
         listener.start_on(sockets)
@@ -367,16 +366,6 @@ class S3Server:
         record.status = reply.status
         telemetry.record_request(record, 0.0, self._clock, log=self._options.access_log)
         return response
-
-    def _build_overload_response(self) -> bytes:
-        """Returns the raw 503 response for connections over the limit."""
-        error = Busy("s3.slow_down", "Please reduce your request rate.")
-        document = error_document(error, s3_error(error), resource="", request_id=self._generate_id())
-        head = (
-            f"HTTP/1.1 503 Slow Down\r\nContent-Type: {XML_TYPE}\r\nContent-Length: {len(document)}\r\n"
-            "Retry-After: 1\r\nConnection: close\r\n\r\n"
-        )
-        return head.encode() + document
 
     def _generate_id(self) -> str:
         self._served += 1

@@ -23,7 +23,8 @@ from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import Profile, parse_scheme
 from dwd.blocks.placement.topology import DeviceHealth, Topology
 from dwd.blocks.store import ErasureBlockStore, encode_block, memory_of
-from dwd.blocks.writer import NO_PLACEMENT, Encoded
+from dwd.blocks.write_faults import NO_PLACEMENT
+from dwd.blocks.writer import Encoded
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.runtime.concurrency import run_all

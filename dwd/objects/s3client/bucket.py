@@ -35,7 +35,7 @@ from dwd.objects.s3client.core.object_facts import (
 )
 from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.core.refusals import is_unsupported
-from dwd.objects.s3client.core.requests import Request, content_md5
+from dwd.objects.s3client.core.requests import Request, build_if_match, build_xml_request
 from dwd.objects.s3client.credentials import Credentials
 from dwd.objects.s3client.executor import RequestExecutor
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteObject, Undeleted
@@ -148,7 +148,7 @@ class HttpBucket:
 
     async def first_part_bytes(self, key: str, *, etag: str) -> int:
         # For a HEAD request, SeaweedFS 4.18 returns the length of the whole object.
-        request = Request(method="GET", key=key, query=(("partNumber", "1"),), headers=_build_if_match(etag))
+        request = Request(method="GET", key=key, query=(("partNumber", "1"),), headers=build_if_match(etag))
         try:
             response = await self.executor.open(request)
         except DwError as error:
@@ -187,7 +187,7 @@ class HttpBucket:
             return await self._send(Request(method="PUT", key=key, headers=request_headers, streams=True), body)
 
     async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
-        answer = await self.executor.ask(_build_xml_request("POST", "", "delete", answers.encode_deletion(objects)))
+        answer = await self.executor.ask(build_xml_request("POST", "", "delete", answers.encode_deletion(objects)))
         undeleted = await run_in_steps(answers.read_deletion(answer.document))
         if not {entry.key for entry in undeleted} <= {entry.key for entry in objects}:
             raise answers.malformed_response("an error refers to an object that was not in the delete request")
@@ -250,7 +250,7 @@ class HttpBucket:
         if current is None or current.etag != etag or current.headers.tags:
             return
         try:
-            _ = await self.executor.execute(_build_xml_request("PUT", key, "tagging", answers.encode_tagging(tags)))
+            _ = await self.executor.execute(build_xml_request("PUT", key, "tagging", answers.encode_tagging(tags)))
         except DwError as error:
             if error.code != "remote.not_offered":
                 raise
@@ -280,7 +280,7 @@ class HttpBucket:
         if until_unix_ms <= self._clock.unix_ms():
             return
         version_query = (("versionId", version),) if version else ()
-        request = _build_xml_request("PUT", key, "retention", answers.encode_retention(until_unix_ms))
+        request = build_xml_request("PUT", key, "retention", answers.encode_retention(until_unix_ms))
         try:
             _ = await self.executor.execute(replace(request, query=(*request.query, *version_query)))
         except DwError as error:
@@ -292,9 +292,8 @@ class HttpBucket:
 
     async def set_legal_hold(self, key: str, *, held: bool) -> None:
         """Sets or lifts the legal hold on the current version."""
-        _ = await self.executor.execute(
-            _build_xml_request("PUT", key, "legal-hold", answers.encode_legal_hold(held=held))
-        )
+        request = build_xml_request("PUT", key, "legal-hold", answers.encode_legal_hold(held=held))
+        _ = await self.executor.execute(request)
 
     @asynccontextmanager
     async def _conditional(
@@ -372,7 +371,7 @@ class HttpBucket:
         return replace(info, headers=replace(info.headers, tags=tags))
 
     async def _get(self, key: str, etag: str, wanted: ByteRange | None) -> aiohttp.ClientResponse:
-        headers = {**_WITH_CHECKSUM, **_build_if_match(etag)}
+        headers = {**_WITH_CHECKSUM, **build_if_match(etag)}
         if wanted is not None:
             headers["range"] = f"bytes={wanted.start}-{wanted.end - 1}"
         response = await self._open_as_stored(Request(method="GET", key=key, headers=headers))
@@ -397,12 +396,3 @@ class HttpBucket:
         etag = answers.unquote_etag(answer.headers.get("etag", ""))
         sent.check(etag, is_md5=not uses_sse_c_or_kms(answer.headers))
         return etag
-
-
-def _build_if_match(etag: str) -> dict[str, str]:
-    return {"if-match": answers.quote_etag(etag)} if etag else {}
-
-
-def _build_xml_request(method: str, key: str, resource: str, document: bytes) -> Request:
-    headers = {"content-md5": content_md5(document), "content-type": "application/xml"}
-    return Request(method=method, key=key, query=((resource, ""),), headers=headers, document=document)

@@ -17,10 +17,9 @@ from dwd.base.units import counted, format_bytes
 from dwd.base.versions import UNLOCKED, Versioning
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.lookup import find_truncation_warnings
-from dwd.features.backup.core.saved import UNSAVED_NAMES_MAX, VersionName
+from dwd.features.backup.core.saved import VersionName
 from dwd.features.backup.core.saved_control import SavedBucket, SavedControl
 from dwd.features.backup.repository.archive import FOR_EVER
-from dwd.features.backup.repository.core.content_root import content_root
 from dwd.features.backup.repository.reader import named_key_states
 from dwd.features.backup.repository.view import View
 from dwd.features.backup.restore import attempts, history, records
@@ -39,7 +38,7 @@ from dwd.features.backup.restore.progress import clear_pending_state, manual_ste
 from dwd.features.backup.restore.settings import Settings
 from dwd.features.backup.restore.source import Source, requested_view
 from dwd.features.backup.restore.sources import Sources
-from dwd.features.backup.restore.verifier import RestoreVerifier
+from dwd.features.backup.restore.verifier import RestoreVerifier, add_saved_versions
 from dwd.features.backup.restore.version_writer import VersionWriter, iter_latest_pending
 from dwd.meta.core.control.backup_rules import Resumed
 from dwd.meta.core.control.commands import ControlCommand, SetBucketDocument
@@ -305,7 +304,7 @@ class RestoreKind:
             else:
                 proof, deleted = replace(proof, spared=proof.spared + len(items)), items
             if job.step_name != OBJECTS:
-                proof = _add_saved(proof, batch)
+                proof = add_saved_versions(proof, batch)
                 locked += sum(item.content.lock.protects(self._dr.clock.unix_ms()) for item in deleted)
             done += sum(item.content.size for item in items)
             if batch[-1].resume:
@@ -374,20 +373,6 @@ class RestoreKind:
 def _being_deleted(row: BucketRow) -> Busy:
     """Builds the error that retries the step until the bucket's deletion completes or is refused."""
     return Busy("restore.bucket_deleting", f"bucket {row.name} is being deleted", hint="wait for it to finish")
-
-
-def _add_saved(proof: Proof, batch: Sequence[Item]) -> Proof:
-    """Adds a batch's saved versions to the proof, and logs those that lack their data."""
-    unsaved = [item for item in batch if item.saved.lacks_data and not item.is_conflict_record]
-    for item in unsaved:
-        _log.error("a version was backed up without its data", bucket=item.bucket, key=item.slot.key)
-    return replace(
-        proof,
-        saved_root=content_root((replace(item.saved, content=item.content) for item in batch), proof.saved_root),
-        left_out=proof.left_out + sum(item.is_conflict_record for item in batch),
-        unsaved=proof.unsaved + len(unsaved),
-        unsaved_names=(*proof.unsaved_names, *(str(item.saved.name) for item in unsaved))[:UNSAVED_NAMES_MAX],
-    )
 
 
 def _plan_prerequisites(settings: Settings, row: BucketRow, items: Sequence[Item]) -> Iterator[ControlCommand]:

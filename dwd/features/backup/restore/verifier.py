@@ -16,7 +16,7 @@ from dwd.base.errors import Corrupt, DwError, NotFound, Unavailable
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import SLOW_LINK_SECONDS
 from dwd.blocks.reader import KNOWN_DOWN
-from dwd.features.backup.core.saved import SavedBlock, SavedVersion
+from dwd.features.backup.core.saved import UNSAVED_NAMES_MAX, SavedBlock, SavedVersion
 from dwd.features.backup.repository.core.content_root import content_root
 from dwd.features.backup.restore.core.items import Item, look_alike
 from dwd.features.backup.restore.history import Proof
@@ -196,3 +196,17 @@ def _has_row(item: Item, actual: InspectedVersion) -> bool:
 def _unproven(item: Item, what: str) -> DwError:
     hint = "start the restore again to repair unreadable versions, or restore to another bucket with --to-bucket"
     return Corrupt("restore.unproven", f"{item} {what}", hint=hint)
+
+
+def add_saved_versions(proof: Proof, batch: Sequence[Item]) -> Proof:
+    """Adds a batch's saved versions to the proof, and logs those that lack their data."""
+    unsaved = [item for item in batch if item.saved.lacks_data and not item.is_conflict_record]
+    for item in unsaved:
+        _log.error("a version was backed up without its data", bucket=item.bucket, key=item.slot.key)
+    return replace(
+        proof,
+        saved_root=content_root((replace(item.saved, content=item.content) for item in batch), proof.saved_root),
+        left_out=proof.left_out + sum(item.is_conflict_record for item in batch),
+        unsaved=proof.unsaved + len(unsaved),
+        unsaved_names=(*proof.unsaved_names, *(str(item.saved.name) for item in unsaved))[:UNSAVED_NAMES_MAX],
+    )

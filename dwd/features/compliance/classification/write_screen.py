@@ -27,7 +27,7 @@ from dwd.features.compliance.classification.core.detectors import SAMPLE_BYTES, 
 from dwd.features.compliance.classification.proposals import Proposals, proposal_for
 from dwd.features.compliance.settings import ALLOWED_NUMBERS, DETECT_PERCENT
 from dwd.meta.client import MetaClient
-from dwd.meta.view import CACHED_MAX
+from dwd.meta.versioned_cache import CACHED_MAX
 from dwd.objects.upload_port import Body
 from dwd.objects.values import Checksum, ObjectHeaders
 from dwd.runtime.files import Buffer

@@ -15,6 +15,7 @@ from dataclasses import field
 
 from dwd.base.frozen import frozen
 from dwd.objects.s3client.core.address import ServerAddress
+from dwd.objects.s3client.core.answers import quote_etag
 from dwd.objects.s3protocol.dates import format_sigv4_date
 from dwd.objects.s3protocol.encoding import encode
 from dwd.objects.s3protocol.signing import (
@@ -127,3 +128,12 @@ class Signer:
 def content_md5(document: bytes) -> str:
     """Returns the value of the header Content-MD5."""
     return base64.b64encode(hashlib.md5(document, usedforsecurity=False).digest()).decode()
+
+
+def build_if_match(etag: str) -> dict[str, str]:
+    return {"if-match": quote_etag(etag)} if etag else {}
+
+
+def build_xml_request(method: str, key: str, resource: str, document: bytes) -> Request:
+    headers = {"content-md5": content_md5(document), "content-type": "application/xml"}
+    return Request(method=method, key=key, query=((resource, ""),), headers=headers, document=document)
