@@ -50,7 +50,7 @@ READY_SECONDS = 0.1
 SET_UP_CHECK = "setup"
 
 SetUp = Callable[[AdminContext], Awaitable[None]]
-"""Runs once the node serves. The probes `check_startup` and `ready` fail until it returns. An error stops the node."""
+"""Runs once the node serves. The probes `started` and `ready` fail until it returns. An error stops the node."""
 
 
 class Daemon:

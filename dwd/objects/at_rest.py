@@ -110,7 +110,7 @@ class ObjectKeys:
             raise stale_keyring_error() from error
 
     async def load(self, name: str) -> None:
-        """Fetches a named key if it is in Vault and not cached. `named` reports every failure."""
+        """Fetches a named key if it is in Vault and not cached. `named_key` reports every failure."""
         row = self._named.named_key(name) if name else None
         if self.vault and row and row.standing is rows.Standing.ENABLED and is_in_vault(row.sealed_key):
             with suppress(VersionRefused):

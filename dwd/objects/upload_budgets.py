@@ -1,4 +1,4 @@
-"""Memory budgets shared by a process's uploads. Use only `take_now`, because uploads fall back instead of waiting."""
+"""Memory budgets shared by a process's uploads. Use only `try_take`, because uploads fall back instead of waiting."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Renders reports as Markdown, HTML and PDF. A caller builds a `sheet.Sheet` and passes it to `bodies.body_of`."""
+"""Renders reports as Markdown, HTML and PDF. A caller passes a `sheet.Sheet` to `bodies.render_report_body`."""

@@ -84,7 +84,7 @@ class Effects:
        here already, and bounded: no more come while `NodeOptions.apply_bytes_max` are not reported as applied.
     5. Answer `accepted`, `refused`, `reads` (once `index` is applied here), `reads_refused`; serve `fetches`; publish
        `soft_state`; fetch `offer` from its source's node in the background, holding up nothing, and call
-       `Node.snapshot_fetched(meta)` once the whole file is here and verified, or `Node.snapshot_abandoned()`.
+       `Node.report_snapshot_fetched(meta)` once the whole file is here and verified, or `Node.abandon_snapshot()`.
        A newer `offer` replaces one that is still under way. A witness gets no `offer`, only a `snapshot` that is a
        position without a file.
     6. `tail_confirmed`: the unverified log tail that the node was started with is now verified; until the host sees

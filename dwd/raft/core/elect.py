@@ -147,7 +147,7 @@ def campaign(state: State) -> None:
 def start_election(state: State, *, transfer: bool = False) -> None:
     """Starts an election in a new term (5.2). `transfer` means that the leader requested it.
 
-    The candidate's own vote counts once it is durable (`gather.persisted`).
+    The candidate's own vote counts once it is durable (`gather.record_persisted`).
     """
     if state.leader != NO_REPLICA:
         state.leader = NO_REPLICA

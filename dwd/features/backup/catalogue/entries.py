@@ -116,7 +116,7 @@ def policies(dr: DrContext) -> Records[Policy]:
 
 
 def runs(dr: DrContext, repo: str) -> Records[Run]:
-    """Returns the runs into a repository, named `numbered(run.backup)`. A prune trims them."""
+    """Returns the runs into a repository, named `zero_padded_name(run.backup)`. A prune trims them."""
     return dr.records(f"backup.run/{repo}", Run)
 
 
@@ -126,7 +126,7 @@ async def read_manifest_digests(dr: DrContext, repo: str) -> dict[int, str]:
 
 
 def gaps(dr: DrContext, repo: str) -> Records[Gap]:
-    """Returns the gaps of a repository, named "POLICY/" and `numbered(gap.since)`. A prune trims them."""
+    """Returns the gaps of a repository, named "POLICY/" and `zero_padded_name(gap.since)`. A prune trims them."""
     return dr.records(f"backup.gap/{repo}", Gap)
 
 

@@ -1,7 +1,7 @@
 """Lists the files that a backup needs and checks their integrity, for prune, verify and export.
 
-`config/` and `stubs/` are always needed. `chain.read_chain` checks the manifests, `chain.retire` prunes one, and
-`archive.reach` finds holes among the segments.
+`config/` and `stubs/` are always needed. `chain.read_chain` checks the manifests, `chain.replace_with_stub` prunes one,
+and `archive.find_archive_end` finds holes among the segments.
 Writers leave pages, trees and packs that nothing names: that is no damage.
 """
 

@@ -79,7 +79,7 @@ class Restoration:
 
 
 def restorations(dr: DrContext) -> Records[Restoration]:
-    """Returns the records, named `numbered(job)`."""
+    """Returns the records, named `zero_padded_name(job)`."""
     return dr.records("backup.restored", Restoration)
 
 

@@ -2,7 +2,7 @@
 
 Every call first checks what exists, so it is idempotent. A large version resumes after its last staged block.
 
-Invariant: a caller that restores only some versions of a key restores their `iter_latest_pending` version first. So an
+Invariant: a caller that restores only some versions of a key first restores what `iter_latest_pending` yields. So an
 older version never becomes the current one, wherever the restore stops.
 """
 

@@ -36,7 +36,7 @@ STEP_BYTES = 64
 
 
 class RunningQuery:
-    """A query that starts at the first call of `part`. Call `stop` in any case."""
+    """A query that starts at the first call of `next_part`. Call `stop` in any case."""
 
     def __init__(self, answer: Answer) -> None:
         self._parts = _stream_parts(answer)

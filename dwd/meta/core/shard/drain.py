@@ -145,7 +145,7 @@ def _claim_row(shard: Shard, job: int, manifest: int, progress: int) -> tuple[in
 def _claim_part(shard: Shard, upload: str) -> tuple[int, bool]:
     """Claims one upload part's blocks for the sibling shard, and deletes the part.
 
-    The first row suffices, because only single-row lists reference blocks of other keys (`lists.hold_shared`).
+    The first row suffices, because only single-row lists reference blocks of other keys (`lists.write_shared_list`).
     """
     row = shard.tx.row("SELECT list FROM parts WHERE upload = ? ORDER BY number LIMIT 1", (upload,))
     row_extents = [] if row is None else _read_extents(shard, row[0], 0)

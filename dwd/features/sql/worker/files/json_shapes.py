@@ -137,7 +137,7 @@ class Shape:
         return self.kind in {None, Fraction} or any(part.may_have_fractions for part in parts)
 
     def split_object(self, document: Expression) -> Expression:
-        """Checks the keys of an object, and splits it for `members`."""
+        """Checks the keys of an object, and splits it for `convert_fields`."""
         keys, known = call("json_keys", document), list(self.fields)
         unknown = call("list_filter", keys, LambdaExpression("key", ~call("list_contains", known, col("key"))))
         place = f"column {self._name!r}" if self._name else "a row"

@@ -16,7 +16,7 @@ def replace_json_types(kind: DuckDBPyType) -> DuckDBPyType:
 
 
 def restore_nested_json(text: str, kind: DuckDBPyType) -> str:
-    """Restores the nested JSON values in the serialized form of a value that was cast to `with_strings(kind)`."""
+    """Restores the nested JSON values in the serialized form of a value that was cast to `replace_json_types(kind)`."""
     return _written(json.loads(text, parse_float=str.encode, parse_int=str.encode, object_pairs_hook=tuple), kind)
 
 

@@ -1,8 +1,8 @@
 """Stores the writes and deletions that lost a conflict (`dwd.base.crdt.resolutions`).
 
 A losing write becomes a conflict record. A losing deletion becomes a trace, which is a tombstone from the start. Both
-use the slot `displaced_name(dot)`. A closed record is a tombstone with its own dot, and still shows what the record's
-writer had seen.
+use the slot `conflict_version_id(dot)`. A closed record is a tombstone with its own dot, and still shows what the
+record's writer had seen.
 """
 
 from __future__ import annotations
