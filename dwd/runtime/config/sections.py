@@ -283,7 +283,8 @@ class Raft(Section):
         le=8,
         description=(
             "Maximum number of processes that apply the log entries of shards. A node starts one for every two "
-            "gateway workers, if memory allows. The limits of [gateway] on a worker's memory and silence apply."
+            "gateway workers, if memory allows. A gateway worker's memory limit applies. "
+            "The silence limit is always 4 s."
         ),
     )
     snapshot_entries: int = Field(
