@@ -71,7 +71,7 @@ class UpgradeStore:
         return [record.value for record in self._upgrades.read_local(copy)]
 
     def read_cached_node_upgrades(self, copy: RecordCopy, number: int) -> list[NodeUpgrade]:
-        """Reads `passages` from the local replica of the control group."""
+        """Reads `list_node_upgrades` from the local replica of the control group."""
         return _sort_by_start(
             [record.value for record in self._passages.read_local(copy, f"{zero_padded_name(number)}/")]
         )
