@@ -81,7 +81,7 @@ async def delete_bucket(
     seal = SealBucket(bucket=name, bucket_epoch=epoch)
     sealed = [await _seal(steps, group, seal, deadline) for group in steps.holders(name)]
     if (refusal := _find_refusal(name, sealed)) is not None:
-        await _undo(steps, name, epoch, deadline)
+        await _cancel_deletion(steps, name, epoch, deadline)
         raise refusal
     await _run_hooks(steps, row, finalizers, deadline)
     for group in steps.holders(name):
@@ -96,7 +96,7 @@ async def _run_hooks(steps: Steps, row: BucketRow, hooks: Sequence[Hook], deadli
             await hook(row, deadline)
     except DwError as error:
         if not isinstance(error, WrongShard):
-            await _undo(steps, row.name, row.epoch, deadline + UNDO_SECONDS)
+            await _cancel_deletion(steps, row.name, row.epoch, deadline + UNDO_SECONDS)
         raise
 
 
@@ -112,7 +112,7 @@ async def _read_deleting_bucket(steps: Steps, name: str, epoch: int, deadline: f
 
 
 async def _seal(steps: Steps, group: GroupId, seal: SealBucket, deadline: float) -> Receipt:
-    """Seals the bucket in one shard, and waits briefly for its tombstones to be replicated.
+    """Closes the bucket to writes in one shard, and waits briefly for its tombstones to reach the other regions.
 
     Tombstones are deleted with their bucket. A region that missed them would restore the deleted objects.
     """
@@ -155,7 +155,10 @@ def _build_not_empty_error(name: str, objects: int) -> Conflict:
 
 
 async def _refuse_early(steps: Steps, name: str, checks: Sequence[Hook], deadline: float) -> None:
-    """Refuses a deletion that would clearly fail, before it makes the bucket unusable. Sealing is the final check."""
+    """Refuses a deletion that would clearly fail, before the bucket is closed to clients.
+
+    This is only a precheck. Emptiness is decided later, when the shards are sealed against writes.
+    """
     row = (await steps.read_group(CONTROL_GROUP, GetBucket(name=name), deadline=deadline)).bucket
     if row is None or row.state is not BucketState.ACTIVE:
         return
@@ -169,7 +172,7 @@ async def _refuse_early(steps: Steps, name: str, checks: Sequence[Hook], deadlin
         raise _build_not_empty_error(name, objects)
 
 
-async def _undo(steps: Steps, name: str, epoch: int, deadline: float) -> None:
+async def _cancel_deletion(steps: Steps, name: str, epoch: int, deadline: float) -> None:
     """Cancels the deletion, then unseals the shards under the bucket's new epoch.
 
     Shards then accept only writers that have seen the bucket active again. If another caller has already canceled or

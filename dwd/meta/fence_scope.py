@@ -16,7 +16,10 @@ _scope: ContextVar[Sequence[Fence]] = ContextVar("dwd_fence", default=())
 
 @contextmanager
 def fenced_by(fence: Fence) -> Iterator[None]:
-    """Makes `MetaClient` attach this fence to control and shard commands that have none of their own."""
+    """Makes `MetaClient` attach the fencing token to the control and shard commands proposed inside this context.
+
+    Commands that already have a token keep theirs.
+    """
     token = _scope.set(shared := [fence])
     try:
         yield

@@ -1,4 +1,7 @@
-"""Resolves the blocks in a query result whose rows belong to another shard (see `resharding.foreign`)."""
+"""Completes query results that refer to foreign blocks, whose rows are in another shard.
+
+See `resharding.foreign`.
+"""
 
 from __future__ import annotations
 

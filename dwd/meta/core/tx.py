@@ -46,11 +46,17 @@ class Tx(Reader, Protocol):
         ...
 
     def changes(self) -> int:
-        """Counts the changed rows, except those that `tentatively` undid. Shows whether a command has written."""
+        """Returns the running total of changed rows, excluding writes that `tentatively` rolled back.
+
+        Comparing two totals shows whether a command has written anything.
+        """
         ...
 
     def tentatively(self) -> AbstractContextManager[None]:
-        """Rolls back the block's writes if it raises DwError. A failing statement in it raises StatementFailed."""
+        """Returns a context manager that rolls back the writes made inside it if DwError is raised.
+
+        An SQL statement that fails inside the context raises StatementFailed.
+        """
         ...
 
 
@@ -67,7 +73,10 @@ class At:
 
 
 def has_table(reader: Reader, name: str) -> bool:
-    """Returns whether the table exists. Upgrades run in every group, and use this to tell the kinds apart."""
+    """Returns whether the table exists.
+
+    Schema upgrades run in every Raft group, and use this to find out which kind of group they are in.
+    """
     return reader.row("SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name = ?", (name,)) is not None
 
 

@@ -22,9 +22,9 @@ def apply(tx: Tx, known: Versions, active: int, command: SetVersion | MigrationC
     """Applies the command, and returns its receipt and the new active version. Raises DwError if it is refused."""
     match command:
         case SetVersion():
-            _raise_version(tx, known, active, command, at)
+            _upgrade_version(tx, known, active, command, at)
         case LowerVersion():
-            _require_next(active, command.version, step=-1)
+            _require_adjacent_version(active, command.version, step=-1)
             steps.downgrade_schema(tx, known.migrations, active)
         case MigrateRows():
             return backfill.migrate_rows(tx, known.migrations_of(active), command, at), active
@@ -33,9 +33,9 @@ def apply(tx: Tx, known: Versions, active: int, command: SetVersion | MigrationC
     return Receipt(index=at.index, stamp=at.stamp), command.version
 
 
-def _raise_version(tx: Tx, known: Versions, active: int, command: SetVersion, at: At) -> None:
+def _upgrade_version(tx: Tx, known: Versions, active: int, command: SetVersion, at: At) -> None:
     target = command.version
-    _require_next(active, target, step=1)
+    _require_adjacent_version(active, target, step=1)
     if target > known.newest:
         raise VersionRefused(
             "meta.version_newer",
@@ -56,7 +56,7 @@ def _raise_version(tx: Tx, known: Versions, active: int, command: SetVersion, at
     tx.run("UPDATE position SET version = ?", (target,))
 
 
-def _require_next(active: int, wanted: int, *, step: int) -> None:
+def _require_adjacent_version(active: int, wanted: int, *, step: int) -> None:
     """Refuses any version other than `active + step`.
 
     Hazard: sessions store these refusals, so they must keep the wording of release 1.0.

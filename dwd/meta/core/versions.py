@@ -72,7 +72,11 @@ def _add_quotas_and_classes(tx: Tx) -> None:
 
 
 def _add_regions(tx: Tx) -> None:
-    """Version 12 adds the control group's federation config and accounts, and shards' entries and conflict records."""
+    """Version 12 adds the tables for replication between regions.
+
+    The control group gains the federation config and the replication state of its resources. Shards gain replication
+    entries and conflict records.
+    """
     shared_control.upgrade(tx)
     shared_shard.upgrade(tx)
     versions.create_conflict_tables(tx)
@@ -100,7 +104,7 @@ def _add_slo_counters(tx: Tx) -> None:
 
 
 def _enable_audit_group(_tx: Tx) -> None:
-    """Version 17 changes no table. It says that every node can hold the group of the audit log."""
+    """Version 17 changes no table. Reaching it shows that every node can host the audit log's Raft group."""
 
 
 UPGRADES: Mapping[int, Upgrade] = {

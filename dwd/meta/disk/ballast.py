@@ -10,11 +10,17 @@ from dwd.base.limits import ballast_of, reserve_of
 from dwd.runtime.files import Files
 
 KEPT_FOR_START = 1 / 8
-"""The fraction that a running node holds back for its next start. Another program may take all freed space."""
+"""The fraction of the ballast file that is released only at the node's next start.
+
+Another program may take all the space that the node frees while it runs.
+"""
 
 
 def adjust_ballast(files: Files, path: Path, free: int, total: int, *, starting: bool = False) -> int:
-    """Resizes the file for the disk's free space, and returns the bytes that this has freed. Raises DwError."""
+    """Shrinks the ballast file if the disk is nearly full, and grows it again when there is space.
+
+    Returns the number of bytes freed. Raises DwError.
+    """
     full_bytes = ballast_of(total)
     startup_bytes = int(full_bytes * KEPT_FOR_START)
     with suppress(NoSpace), closing(files.open(path, create=True)) as file:

@@ -41,9 +41,9 @@ class DiskMonitor:
         self.reusable = 0
         """The bytes of free pages in the databases of shards. New rows fill them first."""
         self.is_full = False
-        """Whether the disk is down to its reserve."""
+        """Whether only the space reserved for deletes and administration is left."""
         self.is_low = False
-        """Whether the disk is within one reserve of being full."""
+        """Whether the free space is below about twice the reserved space."""
         self._has_ballast_failed = False
         self._watchers: list[Callable[[], None]] = []
 

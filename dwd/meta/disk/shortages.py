@@ -21,7 +21,10 @@ KIND = "node.disk_shortage"
 REPORTING_VERSION = 20
 """The first version that reports shortages. A node rolled back to an earlier release never removes its record."""
 INLINE_BYTES_WHILE_LOW = 128
-"""The largest inline body while space is low. A block's row would take as much space."""
+"""The largest object body stored in the metadata while space is low.
+
+The row that describes a separate block would take as much space as such a body.
+"""
 _STORING = frozenset(
     {
         commands.PutObject,

@@ -51,11 +51,11 @@ def delete_versions(shard: Shard, command: DeleteVersions, at: At) -> Receipt:
             raise InvalidArgument(
                 "meta.version_name", "a version is deleted by its name, and marked as the current one"
             )
-    deleted_count = sum(_delete_listed(shard, command, target, at) for target in command.versions)
+    deleted_count = sum(_delete_batch_item(shard, command, target, at) for target in command.versions)
     return Receipt(index=at.index, stamp=at.stamp, count=deleted_count)
 
 
-def _delete_listed(shard: Shard, command: DeleteVersions, target: NamedVersion, at: At) -> bool:
+def _delete_batch_item(shard: Shard, command: DeleteVersions, target: NamedVersion, at: At) -> bool:
     """Deletes one version of a batch, or adds a delete marker. Returns False if nothing changed."""
     bucket, key = command.bucket, target.key.encode()
     version = versions.find(shard.tx, bucket, key, target.version)
@@ -100,7 +100,7 @@ def _lock_version(shard: Shard, command: LockVersion, at: At) -> Receipt:
         raise InvalidArgument("meta.lock", "a lock has a mode and an end")
     if _is_weaker(retention, version.lock, at) and not (version.lock.mode is LockMode.GOVERNANCE and command.bypass):
         raise PermissionDenied("objects.locked", "the version's lock can only be prolonged")
-    _require_compliance_kept(shard, command.bucket, command.key, version, retention.until_unix_ms, at)
+    _check_compliance_lock(shard, command.bucket, command.key, version, retention.until_unix_ms, at)
     hold = version.lock.hold if command.hold is None else command.hold
     versions.lock(
         shard,
@@ -133,13 +133,16 @@ def _require_unlocked(shard: Shard, bucket: str, key: str, version: versions.Ver
             "the version is locked",
             hint="it can be deleted once its retention and legal hold are over",
         )
-    _require_compliance_kept(shard, bucket, key, version, 0, at)
+    _check_compliance_lock(shard, bucket, key, version, 0, at)
 
 
-def _require_compliance_kept(
+def _check_compliance_lock(
     shard: Shard, bucket: str, key: str, version: versions.Version, until_unix_ms: int, at: At
 ) -> None:
-    """Refuses to end a governance lock before a compliance lock that another region set concurrently."""
+    """Raises PermissionDenied if a governance lock would end while a concurrent compliance lock still applies.
+
+    A version has both locks if two regions locked it concurrently.
+    """
     if version.lock.mode is not LockMode.GOVERNANCE:
         return
     now, end = stamp_ms(at.stamp), local_writes.compliance_until(shard, bucket, key, version.name)

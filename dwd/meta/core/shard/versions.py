@@ -93,6 +93,7 @@ class Version:
 
     @property
     def name(self) -> int:
+        """The version ID: NULL_VERSION for the "null" version, and otherwise the timestamp of the write."""
         return NULL_VERSION if self.is_null else self.stamp
 
 
@@ -106,7 +107,10 @@ def upgrade(tx: Tx) -> None:
 
 
 def create_conflict_tables(tx: Tx) -> None:
-    """Creates the tables of conflict records and drafts. Their `stamp` column is the version ID."""
+    """Creates the tables for writes that lost a conflict, and for uncommitted writes to strongly consistent buckets.
+
+    In both tables, the `stamp` column is the version ID.
+    """
     if has_table(tx, "objects"):
         tx.run(_TABLE.replace("TABLE versions", "TABLE displaced"))
         tx.run(_TABLE.replace("TABLE versions", "TABLE drafts"))
@@ -204,7 +208,10 @@ def select(reader: Reader, columns: LiteralString, bucket: str, key: bytes, vers
 
 
 def is_current(reader: Reader, bucket: str, key: bytes, version: int) -> bool:
-    """Returns whether a version ID that `select` did not find refers to the row in `objects`."""
+    """Returns whether the version ID refers to the key's row in `objects`.
+
+    Call this only after `select` has found no row for the ID.
+    """
     if version == CURRENT:
         return True
     if version not in {LATEST, NULL_VERSION}:
@@ -222,7 +229,7 @@ def delete(shard: Shard, bucket: str, key: bytes, found: Version, at: At) -> Non
     if not found.stored:
         objects.remove(shard, bucket, key, found.content, at)
         return
-    _drop(shard, bucket, key, found, at)
+    _delete_row(shard, bucket, key, found, at)
     local_writes.record_deletion(shard, bucket, key, found.name, at)
     if shard.outbox.watches(bucket):
         shard.outbox.add(bucket, key, ObjectChange(Event.DELETED, found.name))
@@ -308,7 +315,7 @@ def _prepare_for_new_version(
     if versioning is Versioning.SUSPENDED:
         replaced = select(shard.tx, _VERSION_COLUMNS, bucket, key, NULL_VERSION)
         if replaced is not None:
-            _drop(shard, bucket, key, _parse_version(replaced), at)
+            _delete_row(shard, bucket, key, _parse_version(replaced), at)
 
 
 def _copy_to_versions(shard: Shard, bucket: str, key: bytes, *, is_null: bool, lock: Lock = UNLOCKED) -> None:
@@ -319,7 +326,7 @@ def _copy_to_versions(shard: Shard, bucket: str, key: bytes, *, is_null: bool, l
     )
 
 
-def _drop(shard: Shard, bucket: str, key: bytes, version: Version, at: At) -> None:
+def _delete_row(shard: Shard, bucket: str, key: bytes, version: Version, at: At) -> None:
     shard.tx.run(f"DELETE {_OF_KEY} AND stamp = ?", (bucket, key, version.stamp))
     shard.add_usage(bucket, objects=-1, size=-version.content.size)
     objects.release(shard, bucket, key, version.name, version.content, at)
