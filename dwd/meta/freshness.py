@@ -28,7 +28,10 @@ FRESHNESS_SECONDS = 5.0
 CONFIRM_SECONDS = 1.0
 """The interval between confirmations, unless a caller is waiting for one."""
 QUIET_PULSES = 2
-"""The number of heartbeats between confirmations in an idle cluster, where the two share network frames."""
+"""The number of heartbeats between confirmations in an idle cluster.
+
+A confirmation then travels in the same network frame as a heartbeat.
+"""
 RETRY_SECONDS = 0.25
 """The retry interval after a failed confirmation, while the replica is still fresh."""
 ANSWER_SECONDS = 4.0
@@ -36,11 +39,17 @@ ANSWER_SECONDS = 4.0
 AGAIN_SECONDS = 0.05
 """The retry interval for the first confirmation, and whenever a caller is waiting."""
 WAIT_SECONDS = 1.0
-"""How long a caller waits for a stale replica. This is enough to confirm it after a process pause."""
+"""How long a caller waits for a stale replica to be confirmed current. This is enough after a process pause."""
 LED_WAIT_SECONDS = 15.0
-"""The longer wait while the control group has a leader. The cluster is only busy, and refusing would fail uploads."""
+"""How long a caller waits for a stale replica while the control group has a leader.
+
+The cluster is then only busy, and refusing requests would fail uploads.
+"""
 START_SECONDS = 5.0
-"""How long after the listeners open callers wait for the first confirmation, while other nodes reconnect."""
+"""The startup grace period, counted from when the listeners open.
+
+During this period, callers wait for the first confirmation while other nodes reconnect.
+"""
 STARVED_AGE_SECONDS, STARVED_LAG_SECONDS = 2.0, 0.1
 HINT = (
     "use another node and run `dwctl why cluster`; if most voters are permanently lost, run `dwctl cluster "
@@ -67,7 +76,7 @@ class Freshness:
         pulse = get_pulse(self._host)
         while True:
             due = self._clock.monotonic() + CONFIRM_SECONDS
-            if not await self._confirm(ANSWER_SECONDS):
+            if not await self._confirm_freshness(ANSWER_SECONDS):
                 due -= CONFIRM_SECONDS - RETRY_SECONDS if self.is_fresh() else 0
             elif pulse.is_quiet:
                 await pulse.wait(QUIET_PULSES)
@@ -83,7 +92,7 @@ class Freshness:
             raise Unavailable("meta.control_stale", self._reason(), hint=HINT)
 
     async def ensure(self) -> None:
-        """Tries to confirm a stale replica, then calls `require`.
+        """Waits for a stale replica to be confirmed current. Raises Unavailable meta.control_stale if it stays stale.
 
         Without a leader, this waits at most WAIT_SECONDS. The host batches concurrent confirmations. Just after a
         failed wait, callers fail immediately unless there is a leader again.
@@ -104,7 +113,7 @@ class Freshness:
                 if self._refused_at - now >= LED_WAIT_SECONDS:
                     self._leader_wait_expired_at = self._refused_at
                 break
-            await self._confirm(remaining_seconds)
+            await self._confirm_freshness(remaining_seconds)
             if not self.is_fresh():
                 await asyncio.sleep(AGAIN_SECONDS)
         self.require()
@@ -115,7 +124,7 @@ class Freshness:
         while True:
             now = self._clock.monotonic()
             # Each attempt may take longer, or a copy that is always some seconds behind would never pass.
-            if await self._confirm(min(ANSWER_SECONDS + now - began, deadline - now)):
+            if await self._confirm_freshness(min(ANSWER_SECONDS + now - began, deadline - now)):
                 return
             if self._clock.monotonic() + AGAIN_SECONDS >= deadline:
                 raise Unavailable("meta.control_stale", self._reason(), hint=HINT)
@@ -141,7 +150,7 @@ class Freshness:
         status = self._host.status(CONTROL_GROUP)
         return bool(status.leader_node) and not status.hindered
 
-    async def _confirm(self, seconds: float) -> bool:
+    async def _confirm_freshness(self, seconds: float) -> bool:
         began = self._clock.monotonic(), self._clock.unix_ms()
         try:
             _ = await self._host.read_index(CONTROL_GROUP, deadline=began[0] + seconds)

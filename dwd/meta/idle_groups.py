@@ -25,7 +25,10 @@ class IdleGroups:
         self._known = {group: known for group, known in self._known.items() if group in retained}
 
     def mark_idle(self, group: GroupId, index: LogIndex, *, until: float = ALWAYS) -> None:
-        """Records that there was no work at `index`, which was read before the check. This expires at `until`."""
+        """Records that the group had no work at the applied index `index`. The record expires at `until`.
+
+        The caller must read `index` before it checks the group for work.
+        """
         self._known[group] = (index, until)
 
     def seconds_left(self, groups: Iterable[GroupId], position: Callable[[GroupId], LogIndex], now: float) -> float:

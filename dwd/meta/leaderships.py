@@ -32,7 +32,7 @@ class LeadingHost(Protocol):
 
 
 class Leaderships(Protocol):
-    """Queries (`tell`) and transfers the leaderships of any node, including this one. Methods raise RPC errors."""
+    """Lists and transfers the Raft leaderships of any node, including this one. Methods raise RPC errors."""
 
     async def tell(self, node: NodeId, *, seconds: float) -> Leading: ...
 
@@ -55,7 +55,10 @@ def get_local_leaderships(host: LeadingHost) -> Leading:
 
 
 def _find_successors(status: GroupStatus) -> tuple[NodeId, ...]:
-    """Returns the other voters that store data, responded recently, are replicating, and have the leader's priority."""
+    """Returns the nodes that could take over the group's leadership.
+
+    These are the other voters that store data, responded recently, are replicating, and have the leader's priority.
+    """
     leader = status.configuration.find(status.replica)
     if leader is None or status.configuration.is_joint or status.quarantined is not None:
         return ()

@@ -113,7 +113,10 @@ def _merge_prefixes(pages: Iterable[Page]) -> tuple[str, ...]:
 
 
 def _find_last_key(pages: Iterable[ListAnswer]) -> str:
-    """Returns the key after which a full page continues, even if its last shard had no more keys."""
+    """Returns the greatest key or prefix in the pages, after which the listing continues.
+
+    This also works if the last shard had no more keys, and so returned no continuation key.
+    """
     keys = [
         key for page in pages for key in (page.next_after, *(row.key for row in page.objects[-1:]), *page.prefixes[-1:])
     ]

@@ -83,9 +83,9 @@ class LocalGroups:
 
 
 def _require_outcome(group: GroupId, result: object) -> Outcome | bytes:
-    """Checks the result of a command, which is encoded if a shard process applied it.
+    """Validates and returns a command's result. The result is still encoded if a shard process applied the command.
 
-    Raises OutcomeUnknown if the result was lost with that process. A retry then gets it from the session.
+    Raises OutcomeUnknown if that process ended and the result was lost. A retry then reads the result from the session.
     """
     if not isinstance(result, (bytes, Receipt, DwError)):
         raise InvariantViolation("a command must produce a receipt or an error", group=group)

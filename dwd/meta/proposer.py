@@ -1,4 +1,6 @@
-"""Proposes commands in client sessions, one per group and process start, so that a retried command applies once.
+"""Proposes commands in Raft client sessions, so that a retried command is applied only once.
+
+Each process registers its own session with each group.
 
 Source: Ongaro's thesis, section 6.3.
 """
@@ -54,6 +56,7 @@ class _Session:
         del self._in_flight[sequence]
 
     def lowest(self) -> int:
+        """Returns the lowest pending sequence number, or the next number if no command is pending."""
         return next(iter(self._in_flight), self._next)
 
 
@@ -70,7 +73,7 @@ class Proposer:
         admit: Callable[[GroupId, Command], None] = lambda _group, _command: None,
         check: Callable[[GroupId, Envelope], None] | None = None,
     ) -> None:
-        """`known_to` returns the highest version that every member of a group supports.
+        """Creates a proposer. `known_to` returns the highest version that every member of a group supports.
 
         `admit` may raise to refuse a command, and `check` may raise to refuse its envelope.
         """
@@ -107,7 +110,7 @@ class Proposer:
         require_version(command, max(self._known_to(group), seen_version), once=once is not None)
         self._admit(group, command)
         for _ in range(EXPIRED_RETRIES_MAX):
-            session = self._sessions.get(group) or await self._register(group, deadline)
+            session = self._sessions.get(group) or await self._ensure_session(group, deadline)
             sequence = session.begin()
             try:
                 envelope = Envelope(
@@ -145,7 +148,7 @@ class Proposer:
     async def _ask_children(
         self, group: GroupId, payload: bytes, owner: Callable[[], GroupId] | None, deadline: float
     ) -> Outcome:
-        """Resends the same envelope to the child shard.
+        """Resends the command's envelope to the shard that replaced the closed shard, and returns the outcome.
 
         Any failure raises OutcomeUnknown, because the command may have been applied.
         """
@@ -161,7 +164,7 @@ class Proposer:
             raise unknown from error
         raise unknown
 
-    async def _register(self, group: GroupId, deadline: float) -> _Session:
+    async def _ensure_session(self, group: GroupId, deadline: float) -> _Session:
         """Returns the group's session, registering one if needed.
 
         Retries are safe because this node picks the ID. One caller registers, and the others wait until their own
@@ -177,12 +180,12 @@ class Proposer:
             existing = self._sessions.get(group)
             if existing is not None:
                 return existing
-            session = self._sessions[group] = await self._begin(group, deadline)
+            session = self._sessions[group] = await self._register_session(group, deadline)
             return session
         finally:
             lock.release()
 
-    async def _begin(self, group: GroupId, deadline: float) -> _Session:
+    async def _register_session(self, group: GroupId, deadline: float) -> _Session:
         known_index = 0
         for _ in range(STALE_RETRIES_MAX):
             session = _Session(self._rng.bits(ID_BITS) | 1)
@@ -210,7 +213,11 @@ class Proposer:
 
 
 def require_conclusive(outcome: Outcome, *, ambiguous: bool) -> Outcome:
-    """Raises OutcomeUnknown if the refusal leaves open whether an earlier attempt was applied."""
+    """Returns the outcome if it shows whether the command was applied, and raises OutcomeUnknown otherwise.
+
+    `ambiguous` means that an earlier attempt may have been applied. A closed shard or expired session cannot rule that
+    out.
+    """
     if ambiguous and isinstance(outcome, DwError) and (isinstance(outcome, WrongShard) or outcome.code == EXPIRED):
         raise OutcomeUnknown(
             "meta.outcome_unknown", "the session or the shard was closed while the command was in flight"

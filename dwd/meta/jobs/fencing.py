@@ -12,7 +12,10 @@ from dwd.meta.jobs.kinds import RunningJob
 
 
 async def fence_shards(job: RunningJob, shards: Iterable[GroupId], *, seconds: float) -> bool:
-    """Sends the lease to the shards, and returns whether all accepted it. The rest learn it from the job's commands."""
+    """Makes the shards refuse the job's previous runners, and returns whether every shard confirmed in time.
+
+    A shard that was not reached learns of the new lease from the job's later commands.
+    """
     unfenced = set(shards)
 
     async def fence_shard(shard: GroupId) -> None:

@@ -77,7 +77,7 @@ class RunningJob(Protocol):
         ...
 
     async def wait(self, seconds: float) -> None:
-        """Sleeps without making the step count as stalled afterward."""
+        """Sleeps, and then resets the timer that detects a stalled step."""
         ...
 
     async def control(self, command: ControlCommand) -> Receipt:
@@ -93,7 +93,10 @@ class RunningJob(Protocol):
         ...
 
     async def hold(self, group: GroupId) -> None:
-        """Fences this job's previous runners out of a shard. Call it before reading rows that the step will act on."""
+        """Makes a shard refuse commands from this job's previous runners.
+
+        Call this before reading rows that the step will act on.
+        """
         ...
 
     def conclude(self, result: str) -> None:
@@ -106,7 +109,10 @@ class Queued(Protocol):
     """A job kind that must do some work before the request that starts the job is acknowledged."""
 
     async def queued(self, job: JobId, arguments: Mapping[str, str]) -> None:
-        """Runs once the job is created. It may fail or time out, so the first step must repeat its work."""
+        """Does the work that must happen right after the job is created.
+
+        This call may fail or time out, so the job's first step must do the same work again.
+        """
         ...
 
 

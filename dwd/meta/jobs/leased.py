@@ -132,9 +132,9 @@ class LeasedJob:
         self._changed = True
         self._last_active_at = self._clock.monotonic()
         if flush:
-            await self._write()
+            await self._write_report()
         elif self._last_active_at - self._written_at >= self._options.report:
-            await self._try_to_write()
+            await self._try_write_report()
 
     async def wait(self, seconds: float) -> None:
         self._require_lease()
@@ -173,7 +173,7 @@ class LeasedJob:
         self._require_lease()
         self._step += 1
         self._cursor, self._blocker, self._changed = b"", "", True
-        await self._write()
+        await self._write_report()
 
     async def finish(self, state: JobState, error: DwError | None = None) -> None:
         """Commits the job's final state.
@@ -199,7 +199,7 @@ class LeasedJob:
         self._require_lease()
         elapsed = self._clock.monotonic() - self._written_at
         if elapsed >= (self._options.report if self._changed else self._options.renew):
-            await self._try_to_write()
+            await self._try_write_report()
 
     async def release_lease(self, *, seconds: float) -> None:
         """Releases the lease so that another node can resume immediately. Raises if the proposal fails."""
@@ -233,15 +233,15 @@ class LeasedJob:
         self._last_active_at = self._clock.monotonic()
         return self._last_active_at + self._options.propose
 
-    async def _try_to_write(self) -> None:
+    async def _try_write_report(self) -> None:
         """Writes the report. Ignores retryable errors, because the write is retried before the lease expires."""
         try:
-            await self._write()
+            await self._write_report()
         except DwError as error:
             if not error.retryable:
                 raise
 
-    async def _write(self) -> None:
+    async def _write_report(self) -> None:
         async with self._writing:
             self._require_lease()
             sent_at = self._written_at = self._clock.monotonic()

@@ -102,7 +102,7 @@ class JobRunner:
         options: JobOptions | None = None,
         endless: frozenset[str] = frozenset(),
     ) -> None:
-        """`endless` lists the kinds that mostly wait, forever or for other jobs. They are exempt from `at_once`."""
+        """Creates a runner. Jobs of the `endless` kinds mostly wait, and are exempt from the concurrency limit."""
         self._node = node
         self._meta = meta
         self._kinds = {kind.name: kind for kind in kinds}
@@ -115,7 +115,7 @@ class JobRunner:
         self._seen: dict[tuple[JobId, int], float] = {}
         """When each job and epoch was first seen to be leasable."""
         self._held: set[JobId] = set()
-        """The jobs that wait for admission. They do not count toward the concurrency limit."""
+        """The leased jobs that are not yet allowed to start. They do not count toward the concurrency limit."""
         self.admission: Callable[[str], Awaitable[str]] = _always_admit
         """Returns what a job of the given kind must wait for before it starts, or an empty string."""
         self.missing_right: Callable[[JobRow], Awaitable[str]] = _always_admit
@@ -143,7 +143,7 @@ class JobRunner:
     def register_gauges(self) -> contextlib.ExitStack:
         """Registers the gauges of the jobs on this node. Closing the returned stack unregisters them."""
 
-        def progress() -> metrics.Reading:
+        def read_progress() -> metrics.Reading:
             shares = [(job, job.share_done) for job in self._running.values()]
             return [
                 (share, {"kind": job.kind, "job_id": job_name(job.id)}) for job, share in shares if share is not None
@@ -151,7 +151,7 @@ class JobRunner:
 
         watches = contextlib.ExitStack()
         watches.callback(_RUNNING.watch(lambda: len(self._running)))
-        watches.callback(_PROGRESS.watch(progress))
+        watches.callback(_PROGRESS.watch(read_progress))
         return watches
 
     def _has_capacity(self) -> bool:
@@ -248,7 +248,7 @@ class JobRunner:
                 job.record_failure(DwError("job.stalled", f"step {job.step_name!r} is stalled"))
                 if self._is_out_of_retries(job):
                     body.cancel()
-                    await self._end(job, JobState.FAILED, job.retries.final_error())
+                    await self._finish_job(job, JobState.FAILED, job.retries.final_error())
                 return
 
     def _is_out_of_retries(self, job: LeasedJob) -> bool:
@@ -298,10 +298,10 @@ class JobRunner:
                 JobState.FAILED,
                 DwError("job.unexpected", message, hint="check the log of the node that ran the job"),
             )
-        await self._end(job, final_state, failure)
+        await self._finish_job(job, final_state, failure)
 
     async def _decline_if_unfit(self, job: LeasedJob) -> bool:
-        """Declines a job that this node cannot run, but only once: if no node can, it must fail with its own error."""
+        """Declines a job that this node cannot run. It does so only once, so that a job that no node can run fails."""
         if self.is_unfit is None or job.id in self._declined:
             return False
         with contextlib.suppress(DwError):  # the step meets that error too
@@ -320,7 +320,7 @@ class JobRunner:
             return error.message
 
     async def _find_blocker(self, job: LeasedJob) -> str:
-        """Returns what blocks the job. Only unstarted jobs need admission: it is safest to finish a half-done job."""
+        """Returns why the job must wait, or "". Started jobs skip admission, because finishing them is safest."""
         return await self._find_missing_permission(job) or (
             "" if job.step or job.cursor else await self.admission(job.kind)
         )
@@ -340,7 +340,7 @@ class JobRunner:
             self._held.discard(job.id)
         await job.report()
 
-    async def _end(self, job: LeasedJob, state: JobState, failure: DwError | None) -> None:
+    async def _finish_job(self, job: LeasedJob, state: JobState, failure: DwError | None) -> None:
         if failure and failure.code == NO_PROGRESS and job.kind in PAUSED_KINDS and not job.cancelling:
             _log.warning("pausing a job that keeps failing", job=job_name(job.id), kind=job.kind, error=str(failure))
             with contextlib.suppress(DwError):  # the next runner tries again

@@ -109,7 +109,7 @@ class JobStore:
         return await self._meta.read(ListJobs(over=over, kind=kind, before=before, limit=limit), deadline=deadline)
 
     def live(self) -> tuple[JobRow, ...]:
-        """Returns the live jobs from this node's copy of the control group."""
+        """Returns the unfinished jobs from this node's copy of the control group."""
         return self._meta.view.live_jobs()
 
     async def ask(self, job: JobId, wish: JobWish, *, deadline: float) -> JobRow:
@@ -142,5 +142,8 @@ class JobStore:
 
 
 def _redact_reason(arguments: Mapping[str, str]) -> dict[str, str]:
-    """Removes secrets from the reason. Every role can read it, and it is copied to events, records and certificates."""
+    """Removes secrets from the job's `reason` argument.
+
+    Every role can read that argument, and it is copied to events, records and certificates.
+    """
     return {name: without_secrets(text) if name == "reason" else text for name, text in arguments.items()}

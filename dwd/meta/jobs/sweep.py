@@ -14,7 +14,10 @@ ASK_SECONDS = 10.0
 
 
 class FenceSweeper:
-    """Sweeps the shards that this node leads, while jobs are live and after a job ends or leadership changes."""
+    """Removes the fencing tokens of finished jobs from the shards that this node leads.
+
+    It checks the shards while any job is unfinished, and after a job ends or leadership changes.
+    """
 
     name = "jobs.sweep"
     idle_seconds = 20.0

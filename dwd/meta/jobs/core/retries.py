@@ -1,7 +1,9 @@
-"""Distinguishes outages, which a job waits out, from failures of one item, which it retries for a limited time.
+"""Decides how long a failing job is retried.
 
-The time spent is stored at the end of the job's `blocker` text. So the next runner resumes it, time without a runner
-does not count, and pausing the job resets it.
+A job waits indefinitely for an outage to end, but retries the failure of a single item only for a limited time.
+
+The time spent retrying is stored at the end of the job's `blocker`, the text that says why the job is waiting. The next
+runner therefore continues the count, time without a runner is excluded, and pausing the job resets the count.
 """
 
 from __future__ import annotations
@@ -29,7 +31,10 @@ _OUTAGE_CODES = (
 """Prefixes of the codes that concern a whole service, or a lock that another job holds."""
 _TRANSITION_KINDS = ("shard.", "upgrade.", "authority.", "failover.", "region.fail", "region.fence", "region.drain")
 PAUSED_KINDS = frozenset({"class.dispose"})
-"""Job kinds that pause instead of failing, because a new disposal could not certify what the old one deleted."""
+"""Job kinds that pause instead of failing.
+
+If a disposal job failed, a new job could not issue a certificate for the objects already deleted.
+"""
 _SPENT = re.compile(r"(.*); retrying for (\d{1,9}) min")
 _MESSAGE_CHARACTERS_MAX = TEXT_CHARACTERS_MAX - 200
 """Leaves room to append the retry time or the final error's hint to the message."""
@@ -44,7 +49,10 @@ def is_outage(error: DwError) -> bool:
 
 
 def is_transition(kind: str) -> bool:
-    """Returns whether jobs of this kind switch the cluster between two states. Ending halfway is worse than waiting."""
+    """Returns whether jobs of this kind move the cluster from one state to another, as an upgrade does.
+
+    For such jobs, giving up halfway is worse than retrying indefinitely.
+    """
     return kind.startswith(_TRANSITION_KINDS)
 
 
@@ -54,16 +62,19 @@ def is_retrying(blocker: str) -> bool:
 
 
 class RetryTime:
-    """Measures how long a job has been failing at one position. Times are monotonic seconds."""
+    """Measures how long a job has been failing without making progress. Times are monotonic seconds."""
 
     def __init__(self, blocker: str, position: Position, now: float, *, attempt_seconds_max: float) -> None:
-        """Continues from a stored `blocker`. One attempt counts for at most `attempt_seconds_max`."""
+        """Resumes from the retry time in `blocker`, the job's stored reason for waiting.
+
+        One attempt adds at most `attempt_seconds_max` to the retry time.
+        """
         spent = _SPENT.fullmatch(blocker)
         self._message, self.seconds = (spent[1], 60.0 * int(spent[2])) if spent else ("", 0.0)
         self._position, self._failed_at, self._attempt_seconds_max = position, now, attempt_seconds_max
 
     def record(self, error: DwError, position: Position, now: float) -> None:
-        if self._has_moved(position):
+        if self._has_progressed(position):
             self._position, self.seconds = position, 0.0
         elif not is_outage(error):
             self.seconds += min(now - self._failed_at, self._attempt_seconds_max)
@@ -71,18 +82,22 @@ class RetryTime:
 
     @property
     def blocker(self) -> str:
+        """The job's reason for waiting: the last error message, and the minutes spent retrying."""
         minutes = int(self.seconds // 60)
         return f"{self._message}; retrying" + (f" for {minutes} min" if minutes else "")
 
     def blocker_during_attempt(self, position: Position, now: float) -> str:
-        """Returns the blocker text that preserves the retry time during an attempt, or "" after recovery."""
-        has_recovered = self._has_moved(position) or now - self._failed_at > 2 * self._attempt_seconds_max
+        """Returns the reason for waiting to store while an attempt runs, so that the retry time is not lost.
+
+        Returns "" if the job has recovered, or has been retrying for less than a minute.
+        """
+        has_recovered = self._has_progressed(position) or now - self._failed_at > 2 * self._attempt_seconds_max
         return "" if has_recovered or self.seconds < 60 else self.blocker
 
     def final_error(self) -> DwError:
         message = f"{self._message}; gave up after {int(self.seconds // 60):,} min without progress"
         return DwError(NO_PROGRESS, message, hint="fix the cause, and start the job again")
 
-    def _has_moved(self, position: Position) -> bool:
+    def _has_progressed(self, position: Position) -> bool:
         (step, done, cursor), (failed_step, failed_done, failed_cursor) = position, self._position
         return (step, cursor) != (failed_step, failed_cursor) or done > failed_done
