@@ -111,13 +111,13 @@ class Records(Generic[V]):
     async def update(self, name: str, change: Callable[[V | None], V], *, fence: Fence | None = None) -> V:
         """Stores and returns `change(current value)`. Calls `change` again after a concurrent write."""
 
-        async def attempt() -> V:
+        async def try_update() -> V:
             old = await self.find(name)
             value = change(old.value if old else None)
             await self.put(name, value, expected=old.revision if old else ABSENT, fence=fence)
             return value
 
-        return await retry_on_conflict(self._folder + name, attempt)
+        return await retry_on_conflict(self._folder + name, try_update)
 
     async def remove(self, name: str, *, expected: int | None = None, fence: Fence | None = None) -> bool:
         """Deletes the record and returns whether it existed. Raises Conflict as `put` does."""
@@ -133,9 +133,10 @@ class Records(Generic[V]):
         details: Records[Any] | None = None,
         fence: Fence | None = None,
     ) -> None:
-        """Deletes all but the last `keep` records by name. Records that match `spare` stay and are not counted.
+        """Deletes all but the last `keep` records in name order.
 
-        A record's `details` are named "NAME/...". They are deleted first, so that none is orphaned.
+        Records for which `spare` returns True are neither deleted nor counted. `details` holds child records, named
+        "NAME/..." after their parent. Children are deleted first, so that none is orphaned.
         """
         names = [record.name async for record in self.each(prefix) if not spare(record.value)]
         for name in names[: max(0, len(names) - keep)]:

@@ -35,11 +35,14 @@ PAUSE_SECONDS_MAX = 0.25
 ATTEMPT_SECONDS = 5.0
 """The timeout of one attempt, after which another node is tried."""
 SLOW_LEADER_SECONDS = 25.0
-"""The longer timeout for a leader that has already timed out. It is overloaded, and retries would add to its queue."""
+"""The timeout of an attempt on a leader that has already timed out once.
+
+Such a leader is overloaded, and frequent retries would lengthen its queue.
+"""
 LOCAL_SECONDS = 1.0
 """The timeout of a first attempt on the local replica, which may be far behind."""
 LAGGING_SECONDS = 2.0
-"""How long the local replica loses its preference after failing a query."""
+"""How long queries go to the leader first, after the local replica has failed to answer a query."""
 
 
 class Router:
@@ -110,8 +113,10 @@ class Router:
             await self._back_off(group, attempts, deadline, ambiguous=ambiguous)
 
     async def answer(self, group: GroupId, query: Query[A], *, deadline: float) -> A:
-        """Runs the query on the local replica. If that is absent, unreadable or behind, tries the leader and other
-        nodes.
+        """Runs the query and returns its result.
+
+        The local replica is tried first. If it is absent, unreadable or behind, the leader and then other nodes are
+        tried.
         """
         attempts = _Attempts()
         while True:
@@ -179,14 +184,14 @@ class Router:
 
     def _guess_leaders(self, group: GroupId) -> Iterator[NodeId]:
         if self._local.holds(group):
-            self._watch(group)
+            self._watch_leader(group)
             yield self._host.leader_node(group)
         yield self._hints.get(group, NodeId(0))
         if group not in self._hints and (topology := self._view.topology_or_none()):
             resharding = topology.shard_map.resharding_of(group)
             yield from () if resharding is None else resharding.voters
 
-    def _watch(self, group: GroupId) -> None:
+    def _watch_leader(self, group: GroupId) -> None:
         if group not in self._watched:
             self._watched[group] = self._host.watch(
                 group, lambda leader, _term, _here: self._peers.leader_changed(group, leader) if leader else None

@@ -1,4 +1,7 @@
-"""Reads the shards' log time, which they use to refuse old blocks. Unlike a wall clock, it never goes back."""
+"""Reads the current time of each shard's Raft log.
+
+Shards use this time to refuse blocks that were written too long ago. Unlike a wall clock, it never goes back.
+"""
 
 from __future__ import annotations
 

@@ -62,7 +62,10 @@ class StateChecker:
         """Listeners called once when a scan or the majority finds a local replica corrupt."""
 
     async def report_state(self, group: GroupId, replica: ReplicaId, index: LogIndex) -> StateReport:
-        """Reports the state at a checkpoint. Raises NotFound if the replica is not here, or Unavailable."""
+        """Returns the replica's state hash at the checkpoint `index`, and any known corruption or quarantine.
+
+        Raises NotFound if the replica is not on this node, or Unavailable.
+        """
         self._require_replica(group, replica)
         quarantined = self._host.status(group).quarantined or ""
         recorded = await self._host.examine(group, lambda machine: machine.state_hash(index))
@@ -79,7 +82,10 @@ class StateChecker:
         changes.notify()
 
     def suspect(self, group: GroupId, replica: ReplicaId, reason: str) -> None:
-        """Marks a replica as suspect, in a group that this node may lead. NO_REPLICA means all replicas."""
+        """Records that a replica of the group may have diverged, for this node to check if it leads the group.
+
+        NO_REPLICA stands for all replicas, and also schedules a scan of the local replica.
+        """
         changes.notify()
         if replica == NO_REPLICA and group in self._host.groups():
             self.to_rescan.add(group)
@@ -89,7 +95,7 @@ class StateChecker:
             self._suspicions.add(group)
 
     def take_suspicion(self, group: GroupId) -> bool:
-        """Returns whether any replica was marked as suspect since the last call."""
+        """Returns whether a replica of the group was reported as possibly diverged, and clears that report."""
         suspected = group in self._suspicions
         self._suspicions.discard(group)
         return suspected

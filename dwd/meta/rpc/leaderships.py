@@ -21,6 +21,7 @@ class GrpcLeaderships:
         self._clock = clock
 
     async def tell(self, node: NodeId, *, seconds: float) -> Leading:
+        """Returns the groups that the node leads, and the eligible successors in each group."""
         if node == self._node:
             return get_local_leaderships(self._host)
         request = meta_pb2.TellLeadershipsRequest()

@@ -104,7 +104,9 @@ class _Link(RpcClient[meta_pb2.Request, meta_pb2.Reply, None, Any]):
         self._silence_timer: asyncio.TimerHandle | None = None
 
     def admit(self, group: GroupId) -> None:
-        """Raises Unavailable if the group is unresponsive and already has a pending request. Call it before each
+        """Checks that a request for the group may be sent, and starts the timer that detects an unresponsive peer.
+
+        Call this before each request. Raises Unavailable if the group is unresponsive and already has a pending
         request.
         """
         if self._silence.is_silent(group) and any(pending.request.group == group for pending in self._iter_pending()):
@@ -189,14 +191,17 @@ class Silence:
         self._silent.clear()
 
     def is_silent(self, group: GroupId) -> bool:
-        """Returns whether the group is silent on this peer."""
+        """Returns whether this peer has stopped replying to requests for the group."""
         return group in self._silent
 
     def detect_silent_groups(self, waiting: Iterable[tuple[GroupId, float]], now: float) -> set[GroupId]:
-        """Marks and returns the silent groups. `waiting` has each request's group and send time, oldest first."""
+        """Marks and returns the groups for which the peer has stopped replying.
+
+        `waiting` has the group and send time of each pending request, oldest first.
+        """
         oldest: dict[GroupId, float] = {}
         for group, since in waiting:
             oldest.setdefault(group, since)
-        fallen = {g for g, since in oldest.items() if now - max(since, self._heard.get(g, since)) >= SILENT_SECONDS}
-        self._silent |= fallen
-        return fallen
+        silent = {g for g, since in oldest.items() if now - max(since, self._heard.get(g, since)) >= SILENT_SECONDS}
+        self._silent |= silent
+        return silent

@@ -70,9 +70,9 @@ class MetaService(meta_pb2_grpc.MetaServicer):
 
     def Exchange(self, request_iterator: Any, context: Any) -> Any:
         """Serves one stream. Requests are read through `context` instead of the iterator."""
-        return self._exchange(context)
+        return self._serve_stream(context)
 
-    async def _exchange(self, context: Any) -> None:
+    async def _serve_stream(self, context: Any) -> None:
         _require_node(context)
         pause = partial(self._gaps.get_pause_seconds, caller_node(context))
         requests = _Requests(self._local, self._clock)
@@ -121,18 +121,21 @@ class _Requests:
         self._clock = clock
 
     def answer_bytes(self, _: meta_pb2.Request) -> int:
+        """Returns the number of bytes to reserve for the reply while the request runs."""
         return ANSWER_BYTES
 
     def size(self, answer: meta_pb2.Reply) -> int:
         return answer.ByteSize()
 
     def refusal(self, request: meta_pb2.Request, error: Exception) -> meta_pb2.Reply:
+        """Builds the error reply to a failed request, and logs unexpected errors."""
         if isinstance(error, InvariantViolation) or not isinstance(error, DwError):
             _log.error("request from another node failed", exc_info=error)
             error = _build_internal_error(request, error)
         return meta_pb2.Reply(error=wire.encode(error))
 
     def too_many(self) -> DwError:
+        """Returns the error for a request that exceeds the stream's limit on pending requests."""
         return Busy("meta.stream_full", "too many pending requests on this node")
 
     def handle(self, calls: Sequence[Call[meta_pb2.Request]], stream: _Stream) -> None:

@@ -23,7 +23,7 @@ class Checkpointer:
         self._connection, self._wal_bytes_max = connection, wal_bytes_max
         self._failure: StorageFailed | None = None
         self._wal_pages = self._pages_at_last_attempt = 0
-        connection.set_wal_hook(self._note_commit)
+        connection.set_wal_hook(self._record_wal_size)
 
     def run(self, *, truncate: bool = False) -> bool:
         """Checkpoints the WAL, and returns whether all commits are now durable in the database file.
@@ -49,14 +49,17 @@ class Checkpointer:
         return True
 
     def limit_wal(self) -> None:
-        """Truncates the WAL if it exceeds its limit. If blocked, retries once the WAL has grown by that limit again."""
+        """Truncates the WAL if it exceeds its size limit.
+
+        After a failed attempt, the next attempt waits until the WAL has grown by the size limit again.
+        """
         if (self._wal_pages - self._pages_at_last_attempt) * PAGE_BYTES > self._wal_bytes_max():
             self._pages_at_last_attempt = self._wal_pages
             with suppress(NoSpace, Busy):
                 self.run(truncate=True)
 
     def note_failure(self, error: StorageFailed) -> None:
-        """Refuses all later checkpoints, unless the disk was only full."""
+        """Records an I/O error, so that all later checkpoints are refused. A full disk is not recorded."""
         if not isinstance(error, NoSpace):
             self._failure = error
 
@@ -71,7 +74,7 @@ class Checkpointer:
                 skip_closing_checkpoint(self._connection)
             self._connection.close()
 
-    def _note_commit(self, _connection: apsw.Connection, _schema: str, wal_pages: int) -> int:
+    def _record_wal_size(self, _connection: apsw.Connection, _schema: str, wal_pages: int) -> int:
         self._wal_pages = wal_pages
         self._pages_at_last_attempt = min(self._pages_at_last_attempt, wal_pages)
         return apsw.SQLITE_OK

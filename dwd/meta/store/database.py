@@ -78,10 +78,10 @@ def as_dw_error(error: apsw.Error, doing: str) -> DwError:
 
 
 class Observer(Protocol):
-    """Tells a row change listener about savepoints, because SQLite does not report rolled-back changes."""
+    """A listener for row changes that must be told about savepoints, because SQLite does not report rollbacks."""
 
     def settle(self) -> None:
-        """Keeps the changes seen so far."""
+        """Accepts the row changes seen so far, so that a later `forget` does not discard them."""
         ...
 
     def forget(self) -> None:
@@ -143,7 +143,10 @@ class SqliteTx:
 
 @contextmanager
 def _translate_statement_errors() -> Iterator[None]:
-    """Converts statement errors to StatementFailed, by code name: messages vary between SQLite versions."""
+    """Converts the errors of an SQL statement to StatementFailed.
+
+    The message is the name of SQLite's error code, because SQLite's own messages vary between versions.
+    """
     try:
         yield
     except (apsw.ConstraintError, apsw.MismatchError, apsw.TooBigError, apsw.SQLError) as error:
@@ -176,7 +179,8 @@ def connect(path: Path, *, vfs: str, create: bool = False) -> apsw.Connection:
 def connect_reader(path: Path, *, vfs: str, guest: bool = False) -> apsw.Connection:
     """Opens a read-only connection, for use by one thread at a time.
 
-    It makes no checkpoint, even when it closes last. A `guest` is in another process than the writer.
+    The connection never checkpoints the WAL, even if it is the last to close. Set `guest` if the database's writer is
+    in another process.
     """
     flags = apsw.SQLITE_OPEN_READONLY if guest else apsw.SQLITE_OPEN_READWRITE
     connection = apsw.Connection(str(path), flags=flags, vfs=vfs or None, statementcachesize=STATEMENTS_CACHED)

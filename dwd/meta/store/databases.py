@@ -42,7 +42,10 @@ from dwd.runtime.files import Files
 from dwd.runtime.threads import start_thread_pool
 
 READERS_MAX = 64
-"""The most groups with open read connections. Beyond it the oldest close, and reopen on their next read."""
+"""The most groups with open read connections.
+
+Above this limit, the oldest group's connections are closed. They reopen on that group's next read.
+"""
 
 _FOLDER = re.compile(r"group-([0-9a-f]{16})")
 
@@ -136,11 +139,15 @@ class Databases:
         Generations(folder_of(self._root, group), self._files).discard()
 
     def stored(self) -> set[GroupId]:
-        """Returns the groups that have files here, whether or not the host knows them. It blocks."""
+        """Lists the groups that have files on this node, even if the Raft host does not know them. Blocks on I/O."""
         return stored_groups(self._files, self._root)
 
     def make_child(self, copies: Sequence[Path], resharding: Resharding, child: GroupId) -> SnapshotMeta:
-        """Durably creates a child shard's database for `Host.found`. Consumes the copies of its parents."""
+        """Durably creates the database of a shard that results from a split or merge, and returns its log position.
+
+        `copies` are copies of the parent shards' databases, and are moved or deleted. `Host.found` then starts the
+        group.
+        """
         position = make_child(copies, resharding, child, vfs=self._vfs, versions=self._versions)
         generations = Generations(folder_of(self._root, child), self._files)
         path = generations.create_next()
@@ -179,7 +186,10 @@ class Databases:
         return OLDEST if machine is None else machine.version()
 
     def generation_number(self, group: GroupId) -> int:
-        """Returns a number that rises whenever another file becomes the group's database, or 0. Thread-safe."""
+        """Returns a number that rises whenever the group's database file is replaced.
+
+        Returns 0 if the group is not on this node. Thread-safe.
+        """
         machine = self._machines.get(group)
         return 0 if machine is None else machine.live.number
 
@@ -308,7 +318,10 @@ def _split(copy: apsw.Connection, resharding: Resharding, child: GroupId, first:
 
 
 def _align_versions(parents: Sequence[apsw.Connection], versions: Versions, at: At) -> None:
-    """Upgrades the older parent, because a version change may have reached only one of them before they closed."""
+    """Upgrades the parent shard with the lower active version to the version of the other parent.
+
+    A version change may have reached only one parent before both were closed for the merge.
+    """
     lower, higher = sorted(parents, key=database.read_version)
     with lower:
         for version in range(database.read_version(lower), database.read_version(higher)):
