@@ -1,11 +1,13 @@
-"""A shard's state machine that delegates applying entries to a shard process, or applies them itself if there is none.
+"""A shard's state machine that has a helper process, the shard process, apply its log entries.
+
+If no shard process is available, the daemon applies the entries itself.
 
 Snapshot installs, splits and rewrites take the database back, and the next batch delegates it again.
 
 Invariants:
 * the database has one writer: this process opens it only after the other has closed it or has exited;
 * a commit outlives the process that made it, so applying resumes from the position in the database;
-* outcomes that were lost with a process are returned empty, and their proposers get them from their sessions;
+* outcomes that were lost with a process are returned empty, and a retry reads them from the session;
 * a database whose write or sync has failed is not opened again, by any process.
 """
 
@@ -46,21 +48,28 @@ ChooseProcess = Callable[[int], MachineProcess | None]
 
 
 class DelegatingMachine(SqliteMachine):
-    """Delegates to the process from `choose_process`, which the owner sets. Delegated outcomes are encoded."""
+    """A state machine that delegates its work to a shard process.
+
+    The creator must set `choose_process`, which picks that process. For delegated entries, `apply` returns encoded
+    outcomes.
+    """
 
     choose_process: ChooseProcess
     _process: MachineProcess | None = None
     _is_stale = False
-    """Another process may have written since this one loaded the database."""
+    """Whether a shard process may have written to the database since this process loaded it."""
     _has_lost_reply = False
-    """The database may be a batch ahead of what `apply` has returned."""
+    """Whether a shard process exited without replying.
+
+    The database may then contain one more batch than `apply` has reported.
+    """
 
     def apply(self, entries: Sequence[Entry]) -> Sequence[object]:
         self._require_sound()
         if self._process is None and not self._has_lost_reply and not self.mirrors:
             self._delegate()
         if self._process is not None:
-            if (outcomes := self._apply_in_process(entries)) is not None:
+            if (outcomes := self._apply_remotely(entries)) is not None:
                 return outcomes
             self._has_lost_reply = True
         self._reclaim_database()
@@ -107,6 +116,7 @@ class DelegatingMachine(SqliteMachine):
         self._has_lost_reply = False
 
     def rest(self) -> None:
+        """Closes the idle database, both in the shard process and in this process."""
         _ = self._call(Operation.REST)
         super().rest()
 
@@ -120,7 +130,7 @@ class DelegatingMachine(SqliteMachine):
         self._reclaim_database()
         return super()._open
 
-    def _apply_in_process(self, entries: Sequence[Entry]) -> list[bytes] | None:
+    def _apply_remotely(self, entries: Sequence[Entry]) -> list[bytes] | None:
         heads = b"".join([ENTRY.pack(entry.index, entry.term, entry.stamp, entry.kind) for entry in entries])
         payloads = [entry.payload for entry in entries]
         if (reply := self._call(Operation.APPLY, WAL_LIMIT.pack(self._wal_bytes_max()), heads, *payloads)) is None:
@@ -146,7 +156,7 @@ class DelegatingMachine(SqliteMachine):
             request = OpenRequest(directory=self._live.path.parents[1], cluster=self._cluster, group=self._group)
             _ = self._call(Operation.OPEN, to_json(request))
         except DwError:
-            self._forget_process()
+            self._detach_process()
             raise
 
     def _reclaim_database(self) -> None:
@@ -177,9 +187,9 @@ class DelegatingMachine(SqliteMachine):
         try:
             _ = self._call(Operation.CLOSE)
         finally:
-            self._forget_process()
+            self._detach_process()
 
-    def _forget_process(self) -> None:
+    def _detach_process(self) -> None:
         if self._process is not None:
             self._process.machines.discard(self._live.number)
             self._process = None
@@ -191,7 +201,7 @@ class DelegatingMachine(SqliteMachine):
         """
         reply = self._process.call([HEAD.pack(operation, self._live.number), *arguments]) if self._process else None
         if reply is None:
-            self._forget_process()
+            self._detach_process()
             return None
         if not reply[0]:
             return reply[1:]

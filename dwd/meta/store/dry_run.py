@@ -24,7 +24,7 @@ from dwd.runtime.pacing import Pacer
 
 BATCH_ROWS = 500
 PACE = 1.0
-"""A dry run pauses for as long as it works, because the node is also serving clients."""
+"""The ratio of pause time to work time. A dry run pauses because the node is also serving clients."""
 
 
 @frozen
@@ -40,7 +40,10 @@ class DryRunResult:
 def dry_run_migrations(
     copy: Path, known: Versions, target: int, *, clock: Clock, stop: threading.Event
 ) -> DryRunResult:
-    """Migrates the copy to `target`. Blocks. Raises NoSpace, StorageFailed, and Unavailable once `stop` is set."""
+    """Migrates a copy of a database to version `target`, and reports the cost and any failure.
+
+    Blocks. Raises NoSpace or StorageFailed, and raises Unavailable once `stop` is set.
+    """
     with translate_db_errors("running a migration dry run"), closing(apsw.Connection(str(copy))) as connection:
         connection.execute("PRAGMA journal_mode = TRUNCATE; PRAGMA synchronous = OFF").fetchall()
         connection.pragma("trusted_schema", "OFF")  # as in a replica, where it limits what triggers may call
@@ -70,7 +73,10 @@ def dry_run_migrations(
 
 
 def _describe_failure(error: Conflict) -> str:
-    """Adds SQLite's own message, which a replica must not put into a refusal."""
+    """Returns the error's message, followed by the message of the SQLite error that caused it.
+
+    The error itself omits SQLite's message, because refusals must be identical on all replicas.
+    """
     cause = error.__cause__
     while cause is not None and not isinstance(cause, apsw.Error):
         cause = cause.__cause__

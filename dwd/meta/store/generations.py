@@ -32,7 +32,10 @@ class Generations:
         self._files = files
 
     def live(self) -> Path | None:
-        """Returns the live database's path, or None if there is none yet. Raises Corrupt for a dangling pointer."""
+        """Returns the path of the database in use, or None if there is none yet.
+
+        Raises Corrupt if the CURRENT file is malformed or names a missing database.
+        """
         pointer = self._directory / CURRENT
         if not self._files.exists(pointer):
             return None
@@ -46,13 +49,13 @@ class Generations:
 
     def databases(self) -> list[Path]:
         """Returns the paths of all databases, live or not."""
-        paths = [self._directory / name / DATABASE for name in self._names() if _NAME.fullmatch(name) is not None]
+        paths = [self._directory / name / DATABASE for name in self._list_names() if _NAME.fullmatch(name) is not None]
         return [path for path in paths if self._files.exists(path)]
 
     def create_next(self) -> Path:
         """Creates the directory of the next generation, and returns the path for its database."""
         self._files.make_directory(self._directory)
-        numbers = [int(match.group(1)) for name in self._names() if (match := _NAME.fullmatch(name))]
+        numbers = [int(match.group(1)) for name in self._list_names() if (match := _NAME.fullmatch(name))]
         folder = self._directory / f"gen-{max(numbers, default=0) + 1:08d}"
         self._files.make_directory(folder)
         return folder / DATABASE
@@ -76,7 +79,10 @@ class Generations:
         self._files.sync_directory(self._directory)
 
     def point_to(self, database: Path) -> None:
-        """Makes a synced database live. After NoSpace or Busy, the previous one is still live."""
+        """Points the CURRENT file to a database that is already synced.
+
+        If this raises NoSpace or Busy, the previous database is still live.
+        """
         staged = self._directory / f"{CURRENT}.next"
         self._files.write_durably(staged, f"{database.parent.name}\n".encode())
         self._files.rename(staged, self._directory / CURRENT)
@@ -103,7 +109,7 @@ class Generations:
     def sweep(self) -> None:
         """Removes every generation but the live one."""
         live = self.live()
-        for name in self._names():
+        for name in self._list_names():
             folder = self._directory / name
             if _NAME.fullmatch(name) is None or (live is not None and folder == live.parent):
                 continue
@@ -111,8 +117,8 @@ class Generations:
             self._files.sync_directory(self._directory)
 
     def sweep_mirrors(self) -> None:
-        """Removes the copies that a split or merge has left. None may be in use."""
-        for name in self._names():
+        """Deletes the database copies left by a split or merge. Call this only while no copy is in use."""
+        for name in self._list_names():
             if name.startswith(MIRROR):
                 self._files.remove(self._directory / name)
 
@@ -131,7 +137,7 @@ class Generations:
         self.sweep()
         self.sweep_mirrors()
 
-    def _names(self) -> list[str]:
+    def _list_names(self) -> list[str]:
         return self._files.list(self._directory) if self._files.exists(self._directory) else []
 
     def _remove(self, folder: Path) -> None:

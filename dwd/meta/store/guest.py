@@ -43,14 +43,14 @@ class GuestDatabases:
         """
         if number > self._numbers.get(group, 0):
             self._numbers[group] = number
-            self._close(group)
+            self._close_readers(group)
 
     def update_replicas(self, groups: Mapping[GroupId, tuple[int, int]]) -> None:
         """Replaces the set of working replicas. `groups` maps each to its live number and active version."""
         self.sound = {group: version for group, (_, version) in groups.items()}
         for group in self._numbers.keys() - groups.keys():
             del self._numbers[group]
-            self._close(group)
+            self._close_readers(group)
         for group, (number, _) in groups.items():
             self.update_generation(group, number)
 
@@ -78,11 +78,11 @@ class GuestDatabases:
         if path is None:
             raise Unavailable("meta.not_here", f"group {group} is not on this node", group=group)
         if len(self._readers) >= READERS_MAX:
-            self._close(next(iter(self._readers)))
+            self._close_readers(next(iter(self._readers)))
         live = Live(path=path, number=self._numbers[group], guest=True)
         readers = self._readers[group] = Readers(group, lambda: live, self._threads, vfs="", meter=self.meter)
         return readers
 
-    def _close(self, group: GroupId) -> None:
+    def _close_readers(self, group: GroupId) -> None:
         if (readers := self._readers.pop(group, None)) is not None:
             readers.close()

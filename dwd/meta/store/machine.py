@@ -48,7 +48,7 @@ from dwd.runtime.files import Files
 SETTLED_ENTRIES = 32
 """The most commands whose changed rows are buffered before they are hashed."""
 WALKING_MS = 1_000
-"""How long after a migration batch another one is expected, in log time."""
+"""How long after a migration batch the next batch is expected, measured by the log entries' timestamps."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -67,7 +67,7 @@ Changed = Callable[[frozenset[Part]], None]
 
 @frozen
 class Live:
-    """The database that readers open. `number` counts this process's generations; readers reopen when it changes."""
+    """The database file in use. `number` rises when the file is replaced, which makes readers reopen it."""
 
     path: Path
     number: int
@@ -236,7 +236,7 @@ class SqliteMachine:
         self._notify_changes(everything=True)
 
     def state_hash(self, index: LogIndex | None = None) -> StateHash | None:
-        """Returns the newest state hash, or the one at `index`. Pass `index` only on the group's work queue."""
+        """Returns the newest state hash, or the hash at `index`. Pass `index` only on the group's work queue."""
         newest = self._hasher.newest
         if index is None or (newest is not None and newest.index == index):
             return newest
@@ -337,7 +337,7 @@ class SqliteMachine:
             match entry.kind:
                 case EntryKind.COMMAND:
                     self._at = _position_of(entry, configuration)
-                    outcomes.append(self._apply_one(entry))
+                    outcomes.append(self._apply_command(entry))
                     if not len(outcomes) % SETTLED_ENTRIES:
                         self._hasher.settle()
                 case EntryKind.CONFIGURATION:
@@ -351,7 +351,7 @@ class SqliteMachine:
         self._hasher.store(position)
         return position, outcomes
 
-    def _apply_one(self, entry: Entry) -> Outcome:
+    def _apply_command(self, entry: Entry) -> Outcome:
         try:
             envelope = decode_envelope(entry.payload)
         except Corrupt as error:

@@ -62,7 +62,10 @@ class _DelegatedMachine(SqliteMachine):
         """Does nothing, because the daemon has recovered the files and may be using them."""
 
     def apply_encoded(self, heads: bytes, payloads: Sequence[bytes]) -> list[bytes]:
-        """Returns APPLIED, the state hash if there is a new one, and an outcome for each entry."""
+        """Applies encoded log entries and returns the parts of the reply.
+
+        The parts are the APPLIED struct, the new state hash (empty if unchanged), and one outcome per entry.
+        """
         entries = [
             Entry(index=index, term=term, stamp=stamp, kind=_KINDS[kind], payload=payload)
             for (index, term, stamp, kind), payload in zip(ENTRY.iter_unpack(heads), payloads, strict=True)
@@ -86,7 +89,10 @@ class MachineServer:
         self._wal_bytes_max = math.inf
 
     def handle(self, request: Sequence[bytes]) -> list[bytes]:
-        """Returns the reply. Raises only for a bug, which must end this process. The daemon then hits that bug too."""
+        """Runs a request and returns the reply, which contains any expected error.
+
+        Only a bug raises, and that must end this process. The daemon then does the work itself and hits the same bug.
+        """
         operation, number = HEAD.unpack(request[0])
         try:
             return [b"", *self._run(Operation(operation), number, request[1:])]

@@ -21,7 +21,10 @@ from dwd.meta.core.shard.queries import KeyedQuery, ListObjects, ListUploads, Li
 _KEYED = frozenset((*get_args(KeyedQuery), *get_args(KeyedCommand)))
 _LISTINGS = frozenset((ListObjects, ListVersions, ListUploads))
 _STRIDE = 0x9E3779B9
-"""LOTS divided by the golden ratio. Its multiples spread evenly, so sampling never aligns with a periodic load."""
+"""The step between sampling numbers: their range, LOTS, divided by the golden ratio.
+
+Multiples of this step spread evenly, so sampling never aligns with a periodic load.
+"""
 
 
 class Meter:
@@ -45,7 +48,7 @@ class Meter:
                     reads.operations += 1
 
     def applied(self, group: GroupId, commands: Sequence[object], log_bytes: int, seconds: float) -> None:
-        """Counts a batch of commands that took `seconds` of CPU time."""
+        """Records the load of an applied batch of commands, which took `seconds` of CPU time."""
         with self._lock:
             writes = self._traffic[group].writes
             writes.bytes += log_bytes
@@ -62,7 +65,11 @@ class Meter:
                 self._traffic[group].merge_from(traffic)
 
     def take(self, characters_max: float = math.inf) -> dict[GroupId, Traffic]:
-        """Returns and resets the counts. Stops after the shard whose keys take the total past `characters_max`."""
+        """Removes and returns the load counters of each shard.
+
+        Stops once the returned key samples total `characters_max` characters. The other shards remain for the next
+        call.
+        """
         taken: dict[GroupId, Traffic] = {}
         with self._lock:
             while self._traffic and characters_max > 0:

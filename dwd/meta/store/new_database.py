@@ -18,7 +18,7 @@ from dwd.raft.core.types import SnapshotMeta
 def create_first(generations: Generations, cluster: ClusterId, group: GroupId, version: int, vfs: str) -> Path:
     """Creates an empty database and makes it live.
 
-    Raises Corrupt if an existing database has applied entries: it has lost its CURRENT file, and may be the last copy.
+    Raises Corrupt if an existing database has applied entries: its CURRENT file was lost, and it may be the last copy.
     """
     for path in generations.databases():
         if database.read_applied_index(path, vfs) > 0:

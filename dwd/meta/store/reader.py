@@ -50,12 +50,17 @@ class GroupReader:
         self._opened: tuple[int, apsw.Connection, SqliteTx] | None = None
 
     def answer(self, query: Query[A], *, index_min: LogIndex) -> A:
-        """Runs the query. Raises its errors, Corrupt, or Unavailable if the database is behind `index_min`."""
-        result: A = self.run_in_transaction(lambda reader: _answer(self._group, reader, query), index_min=index_min)
+        """Runs the query and returns its result.
+
+        Raises the query's own errors, Corrupt, or Unavailable if the database has not applied `index_min`.
+        """
+        result: A = self.run_in_transaction(
+            lambda reader: _dispatch_query(self._group, reader, query), index_min=index_min
+        )
         return result
 
     def run_in_transaction(self, work: Callable[[Reader], A], *, index_min: LogIndex) -> A:
-        """Runs `work` in one read transaction. Retries if it fails because the generation was replaced."""
+        """Runs `work` in one read transaction. Retries if the read fails because the database file was replaced."""
         while True:
             number = self._live().number
             try:
@@ -116,12 +121,12 @@ class Readers:
 
     async def answer(self, query: Query[A], *, index_min: LogIndex) -> A:
         if not isinstance(query, _LONG):
-            return self._answer_and_meter(self._loop_reader, query, index_min)
+            return self._run_metered_query(self._loop_reader, query, index_min)
         reader = self._idle.pop() if self._idle else GroupReader(self._group, self._live, vfs=self._vfs)
         work = asyncio.get_running_loop().run_in_executor(
-            self._threads, self._answer_and_meter, reader, query, index_min
+            self._threads, self._run_metered_query, reader, query, index_min
         )
-        work.add_done_callback(lambda done: self._put_back(reader, done))
+        work.add_done_callback(lambda done: self._release_reader(reader, done))
         return await asyncio.shield(work)  # a caller that gives up must not free the reader while it reads
 
     def close(self) -> None:
@@ -130,13 +135,13 @@ class Readers:
         while self._idle:
             self._idle.pop().close()
 
-    def _answer_and_meter(self, reader: GroupReader, query: Query[A], index_min: LogIndex) -> A:
+    def _run_metered_query(self, reader: GroupReader, query: Query[A], index_min: LogIndex) -> A:
         began = thread_time()
         result = reader.answer(query, index_min=index_min)
         self._meter.record_query(self._group, query, thread_time() - began)
         return result
 
-    def _put_back(self, reader: GroupReader, done: asyncio.Future[Any]) -> None:
+    def _release_reader(self, reader: GroupReader, done: asyncio.Future[Any]) -> None:
         if not done.cancelled():
             done.exception()  # marks it as retrieved, in case the caller was canceled
         if self._closed or len(self._idle) >= THREADS:
@@ -145,7 +150,7 @@ class Readers:
             self._idle.append(reader)
 
 
-def _answer(group: GroupId, reader: Reader, query: Query[Any]) -> Any:
+def _dispatch_query(group: GroupId, reader: Reader, query: Query[Any]) -> Any:
     if isinstance(query, _OF_EVERY_GROUP):
         if group_kind(group) == "shard" and bounds.is_closed(reader):
             raise bounds.make_closed_error()

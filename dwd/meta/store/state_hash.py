@@ -85,16 +85,17 @@ class StateHasher:
         connection.preupdate_hook(_make_preupdate_hook(self._removed_rows, self._added_rows))
 
     def attach(self, connection: apsw.Connection) -> None:
-        """Continues with the current sums on a new connection to the unchanged database."""
+        """Switches to a new connection and keeps the current sums. The database must not have changed in between."""
         self._connection = connection
         connection.preupdate_hook(_make_preupdate_hook(self._removed_rows, self._added_rows))
 
     # -- kept with every batch ----------------------------------------------------------------------------------
 
     def load(self, position: SnapshotMeta, *, version: int) -> None:
-        """Loads the stored sums for `position`, or recomputes them. A scan in progress restarts.
+        """Loads each table's stored sum of row hashes, or recomputes the sums. A scan in progress restarts.
 
-        Raises Corrupt if the sums do not match the position, because one transaction wrote both.
+        Raises Corrupt if the stored sums do not belong to `position`. Both are written in one transaction, so they must
+        match.
         """
         self._version = version
         self._schema = self._read_schema()
@@ -105,7 +106,7 @@ class StateHasher:
         self._scanned.clear()
         row = self._fetch_one("SELECT log_index, definition, sums, digest FROM state_hash")
         if row is not None and row[1] == DEFINITION:
-            self._sums = _decode(row[2])
+            self._sums = _decode_sums(row[2])
             if (row[0], row[3]) != (position.index, self._compute_digest(position, row[2])):
                 raise Corrupt(
                     "meta.position_changed",
@@ -298,7 +299,7 @@ def _encode(name: str, total: int) -> bytes:
     return _NAME.pack(len(encoded)) + encoded + total.to_bytes(SUM_BYTES, "little") if total else b""
 
 
-def _decode(encoded: bytes) -> dict[str, int]:
+def _decode_sums(encoded: bytes) -> dict[str, int]:
     sums: dict[str, int] = {}
     offset = 0
     while offset < len(encoded):

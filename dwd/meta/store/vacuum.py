@@ -18,7 +18,10 @@ from dwd.meta.store.machine import SqliteMachine
 
 PAGES_A_STEP = 256
 SEARCHED_PAGES_A_STEP = 2**25
-"""SQLite searches its list of free pages for each page that it returns. So a longer list means a smaller step."""
+"""Limits the work of one vacuum step on a database with many free pages.
+
+SQLite searches its free list once for each page that it releases. The longer the list, the fewer pages a step releases.
+"""
 WAL_BYTES_KEPT = MIB // 4
 FREE_SHARE_KEPT = 0.1
 """Unless the disk is low on space, this share of a file may stay free for new rows."""
@@ -52,7 +55,7 @@ def vacuum(machine: SqliteMachine, *, urgent: bool, spare_bytes: int, vfs: str =
 
 
 def vacuum_in_place(machine: SqliteMachine, *, urgent: bool, spare_bytes: int) -> VacuumResult | None:
-    """Takes one step as `vacuum` does, but returns None if the database should be rewritten."""
+    """Runs one vacuum step without replacing the file. Returns None if the database should be rewritten instead."""
     with machine.borrow_connection("vacuuming the database") as (connection, checkpointer):
         size, free = database.size(connection), connection.pragma("freelist_count") * PAGE_BYTES
         excess = free - (0 if urgent else size * FREE_SHARE_KEPT)
