@@ -64,7 +64,10 @@ async def usage_in(meta: MetaClient, group: GroupId, buckets: Sequence[str], *, 
 
 
 async def conflict_bytes_in(meta: MetaClient, group: GroupId, *, deadline: float) -> dict[str, int]:
-    """Returns the bytes of one shard's open conflict records, by bucket. The shard reads the row of each record."""
+    """Returns the bytes that unresolved cross-region write conflicts occupy in one shard, by bucket.
+
+    To count them, the shard reads one row per conflict.
+    """
     if meta.view.federation() is None:
         return {}
     return {

@@ -93,7 +93,7 @@ class ControlView:
         databases.on_changed(self._on_commit)
 
     def topology(self) -> Topology:
-        """Returns the topology, as the same object until it changes."""
+        """Returns the topology. The same cached object is returned until the topology changes."""
         version = self._versions[Part.TOPOLOGY]
         if self._topology is None or self._topology[0] != version:
             self._topology = (version, self._read(read.topology))
@@ -136,14 +136,14 @@ class ControlView:
         )
 
     def federation(self) -> Federation | None:
-        """Returns None outside a federation, and otherwise the same object until the federation config changes."""
+        """Returns the federation that this region belongs to, or None. It is cached until its config changes."""
         version = self._versions[Part.REGIONS]
         if self._federation is None or self._federation[0] != version:
             self._federation = (version, federation_config.federation_of(self._read(federation_config.charter_row)))
         return self._federation[1]
 
     def region_reports(self) -> bytes:
-        """Returns the regions' encoded reports for `dwd.regions.failover`, cached until they change."""
+        """Returns the regions' encoded health reports for `dwd.regions.failover`, cached until they change."""
         return self._outlook.get(
             "", self._versions[Part.OUTLOOK], lambda: self._read(federation_config.read_region_health)
         )
@@ -166,7 +166,7 @@ class ControlView:
         return self._read(lambda reader: accounts.find(reader, AccountKind.BUCKET, name, identity)).notes
 
     def has_bucket_state(self, name: str, identity: int) -> bool:
-        """Returns whether the bucket has replicated state here, even if it was deleted or its name is taken."""
+        """Returns whether this region has replication state for the bucket, even after deletion or a name clash."""
         return bool(self.replicated_bucket_state(name, identity).seen)
 
     def bucket_undeleted_at(self, name: str, identity: int) -> int:
@@ -175,13 +175,16 @@ class ControlView:
         return max((note.dot for note in notes.kept if note.name == accounts.LIVE and note.dot != identity), default=0)
 
     def iter_unapplied_protections(self) -> Iterator[Account | None]:
-        """Yields the replicated protections and IAM entities not fully applied to local rows. Skip any None items."""
+        """Yields the replicated bucket protections and IAM entities that this region has not fully applied yet.
+
+        Some items are None, and the caller must skip them.
+        """
         yield from self._read(iam_regions.list_unapplied)
         for name in self._read(protections.names):
             yield self._read(partial(protections.find_unapplied_account, name=name))
 
     def events(self, query: ListEvents) -> EventsAnswer:
-        """Returns a page of the history, without caching."""
+        """Returns a page of the cluster's event history, without caching."""
         return self._read(lambda reader: events.page(reader, query))
 
     def buckets_with(self, kind: str) -> tuple[str, ...]:
@@ -243,13 +246,14 @@ class ControlView:
         return self._named_keys[1]
 
     def find_key_account(self, name: str) -> Account:
+        """Returns the cross-region replication state of a named encryption key."""
         return self._read(partial(named_keys.find_account, name=name))
 
     def list_pending_key_accounts(self) -> list[Account]:
         return self._read(named_keys.list_pending)
 
     def operators(self) -> OperatorsAnswer:
-        """Returns the operators, as the same object until one changes."""
+        """Returns the operators. The same cached object is returned until an operator changes."""
         version = self._versions[Part.OPERATORS]
         if self._operators is None or self._operators[0] != version:
             self._operators = (version, self._read(operators.operators))
@@ -270,7 +274,7 @@ class ControlView:
         return self._record_kinds.get(kind, self._versions[Part.RECORDS], lambda: self._read(load))
 
     def records(self, prefix: str) -> tuple[RecordRow, ...]:
-        """Returns the first page of records under `prefix`, as the same object until any record changes."""
+        """Returns the first page of records under `prefix`. The result is cached until any record changes."""
         load = partial(records.page, query=ListRecords(prefix=prefix))
         return self._records.get(prefix, self._versions[Part.RECORDS], lambda: self._read(load).records)
 
@@ -329,8 +333,10 @@ class ControlView:
         return ranges[bisect_right(self._starts[1], shard_key(bucket, key)) - 1].group
 
     def shard_ranges(self) -> tuple[ShardRange, ...]:
-        """Returns each shard's key range. Raises Unavailable until this copy has applied the cluster's initialization,
-        which it may lack just after a restart.
+        """Returns each shard's key range.
+
+        Raises Unavailable until this replica has applied the cluster's initialization, as can happen just after a
+        restart.
         """
         ranges = self.topology().shard_map.ranges
         if not ranges:
@@ -338,7 +344,7 @@ class ControlView:
         return ranges
 
     def live_jobs(self) -> tuple[JobRow, ...]:
-        """Returns the unfinished jobs, oldest first, as the same object until one changes."""
+        """Returns the unfinished jobs, oldest first. The same cached object is returned until a job changes."""
         version = self._versions[Part.JOBS]
         if self._jobs is None or self._jobs[0] != version:
             self._jobs = (version, self._read(read.live_jobs))
@@ -352,7 +358,10 @@ class ControlView:
         return sum(map(self._versions.__getitem__, parts))
 
     def watch(self, callback: Callable[[], None], parts: frozenset[Part] = WATCHED) -> Callable[[], None]:
-        """Calls back on the event loop after one of these parts changes (coalesced). Returns a function to cancel."""
+        """Calls `callback` on the event loop after any of `parts` changes. Returns a function that unsubscribes.
+
+        Several changes may result in a single call.
+        """
         number = self._next_watcher
         self._next_watcher += 1
         self._watchers[number] = (parts, callback)

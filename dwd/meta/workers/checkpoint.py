@@ -33,7 +33,7 @@ CHECKPOINT_SECONDS = 600.0
 ASK_SECONDS = 2.0
 TRANSFER_SECONDS = 3.0
 DISPUTE_SECONDS = 60.0
-"""The minimum interval between rechecks of a divergence that has no majority."""
+"""The minimum interval between comparisons while replicas differ and no majority agrees on a state."""
 PATIENCE_SECONDS = 120.0
 """How long to keep polling members that have not reached the checkpoint or do not respond."""
 
@@ -148,10 +148,10 @@ class CheckpointWorker:
         await self._peers.suspect(status.leader_node, status.group, status.replica, rot, seconds=ASK_SECONDS)
 
     async def _stop_watching(self, status: GroupStatus) -> None:
-        """Stops tracking a group that is not led here.
+        """Stops tracking a group that this node does not lead.
 
-        Only a leader can resolve an alarm. A former leader therefore asks its successor to compare, and drops its own
-        alarm.
+        Only a leader can resolve a divergence alarm. A former leader therefore asks the new leader to compare the
+        replicas, and clears its own alarm.
         """
         if status.alarm is not None and status.failed is None:
             if status.leader_node in {0, self._node}:
@@ -200,7 +200,11 @@ class CheckpointWorker:
         return await self._peers.report_state(member.node, group, member.replica, index, seconds=ASK_SECONDS)
 
     async def _apply_verdict(self, status: GroupStatus, verdict: StateComparison) -> None:
-        """Raises the alarm or quarantines diverged replicas. A diverged leader leaves the others to its successor."""
+        """Quarantines the diverged replicas, or sets an alarm if no majority agrees on the state.
+
+        If the leader itself has diverged, it quarantines only its own replica. The next leader handles the other
+        replicas.
+        """
         group = status.group
         if verdict.disputed:
             if status.alarm != verdict.disputed:

@@ -12,7 +12,11 @@ DELETE_SECONDS = 30.0
 
 
 class DeletionWorker:
-    """Resumes deletions seen with the same epoch in two passes, which gives their callers time to finish."""
+    """Resumes unfinished bucket deletions.
+
+    A deletion is resumed only if two passes in a row see it with the same epoch. This gives its original caller time to
+    finish.
+    """
 
     name = "meta.deletion"
     idle_seconds = 30.0

@@ -27,7 +27,10 @@ from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 SETTLE_SECONDS = 10.0
-"""How long a new control group leader waits before any move, and a new node before it gets a leadership."""
+"""How long a new control group leader waits before it transfers any leadership.
+
+A node must also be up for this long before it receives a leadership.
+"""
 REST_SECONDS = 60.0
 """The cooldown of a group after a transfer, whether or not it succeeded."""
 MOVES_AT_ONCE = 8
@@ -57,7 +60,7 @@ class LeadershipWorker:
         clock: Clock,
         loads: Callable[[], Mapping[GroupId, float]] = dict,
     ) -> None:
-        """`loads` returns the operations per second of the busy shards."""
+        """Creates the worker. `loads` returns the operations per second of each busy shard."""
         self._loads = loads
         self._client, self._leaderships, self._clock = client, leaderships, clock
         self._leading_since: float | None = None
@@ -100,7 +103,7 @@ class LeadershipWorker:
             loads=self._loads(),
             moves_max=MOVES_AT_ONCE,
         )
-        await asyncio.gather(*(self._move(move) for move in moves))
+        await asyncio.gather(*(self._transfer_leadership(move) for move in moves))
         return Progress.BUSY if moves else Progress.IDLE
 
     def _find_eligible_nodes(self) -> frozenset[NodeId]:
@@ -116,16 +119,16 @@ class LeadershipWorker:
     async def _ask(self) -> Mapping[NodeId, Leading]:
         """Asks the stable nodes which groups they lead. Nodes that do not respond are left out of balancing."""
 
-        async def ask(node: NodeId) -> Leading:
+        async def query_node(node: NodeId) -> Leading:
             try:
                 return await self._leaderships.tell(node, seconds=ASK_SECONDS)
             except DwError as error:
                 _log.debug("node did not report the groups it leads", member_node=hex_id(node), error=str(error))
                 raise
 
-        return await fan_out([row.node for row in self._list_stable_nodes()], ask, at_once=ASKED_AT_ONCE)
+        return await fan_out([row.node for row in self._list_stable_nodes()], query_node, at_once=ASKED_AT_ONCE)
 
-    async def _move(self, move: Move) -> None:
+    async def _transfer_leadership(self, move: Move) -> None:
         self._cooldowns[move.group] = self._clock.monotonic() + REST_SECONDS
         try:
             await self._leaderships.hand_over(move.source, move.group, move.target, seconds=HAND_OVER_SECONDS)

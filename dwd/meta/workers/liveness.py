@@ -11,13 +11,19 @@ from dwd.meta.local import Consensus
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 DOWN_SECONDS = 5.0
-"""The silence after which a node is DOWN. A new leader also waits this long before marking any node down."""
+"""A node is marked DOWN after this long without contact.
+
+A new leader also waits this long before marking any node down.
+"""
 UP_SECONDS = 2.0
 PROPOSE_SECONDS = 5.0
 
 
 class LivenessWorker:
-    """Updates liveness. Only control group members are marked down, because a new node sends nothing yet."""
+    """Marks nodes as up or down.
+
+    A new node sends no messages until it is a member of the control group, so only members are marked down.
+    """
 
     name = "meta.liveness"
     idle_seconds = 0.5

@@ -34,13 +34,16 @@ STARTING_SECONDS = 10.0
 """The backoff starts doubling only after this long, because a newly admitted node may still be starting."""
 GROUPS_AT_ONCE = 8
 LEAVING_MAX = 256
-"""The most pending drop requests. Beyond it, the oldest replica stays on its node until that node is needed again."""
+"""The most queued requests to delete removed replicas.
+
+Above this limit, the oldest request is discarded. Its replica stays on its node until that node is needed again.
+"""
 
 AskReplica = Callable[[NodeId, GroupId, ReplicaId], Awaitable[None]]
 
 
 class AskForReplica(Protocol):
-    """Asks a node to create a replica. A witness must be created as such, because it gets no database."""
+    """Asks a node to create a replica. `witness` must be known at creation, because a witness gets no database."""
 
     async def __call__(self, node: NodeId, group: GroupId, replica: ReplicaId, *, witness: bool) -> None: ...
 
@@ -98,7 +101,10 @@ class MembershipWorker:
         self._rng = rng
         self._refusals = Refusals(clock)
         self._idle_groups: dict[GroupId, Topology] = {}
-        """The topology under which each group last needed no change. Nothing else about a hibernating group changes."""
+        """The topology at the time when each group last needed no membership change.
+
+        A hibernating group can be skipped until the topology changes, because nothing else about it can change.
+        """
         self._leaving: dict[tuple[NodeId, GroupId, ReplicaId], None] = {}
         self._is_waiting = False
         """Whether a group waits for something that must be polled, such as a member catching up."""
@@ -108,7 +114,10 @@ class MembershipWorker:
         return 0.0 if self._is_waiting or self._leaving else UNTIL_CHANGE
 
     async def work(self) -> Progress:
-        """Takes one step per group, several concurrently, because steps mostly wait for commits and other nodes."""
+        """Makes at most one membership change in each group.
+
+        Several groups are handled concurrently, because changes mostly wait for commits and other nodes.
+        """
         self._is_waiting = False
         led = [group for group in self._host.groups() if self._needs_check(group)]
         groups, changed_groups, errors = iter(led), list[GroupId](), list[DwError]()
@@ -136,7 +145,10 @@ class MembershipWorker:
         return not is_idle and self._host.leads(group) and not self._is_resharded(group)
 
     def _is_resharded(self, group: GroupId) -> bool:
-        """Returns whether the group is a replaced parent or an unfinished child, whose replicas only appear lost."""
+        """Returns whether a split or merge has replaced this shard, or is still creating it.
+
+        The replicas of such a shard may appear lost although they are not.
+        """
         shard_map = self._view.topology().shard_map
         return shard_map.has_replaced(group) or any(resharding.has_child(group) for resharding in shard_map.reshardings)
 
@@ -194,8 +206,9 @@ class MembershipWorker:
     def _can_host_replica(self, node: NodeRow, group: GroupId, members: Collection[NodeId]) -> bool:
         """Returns whether the node can be given a replica now.
 
-        A down node outside the control group is still tried, because it sends nothing to show that it is back. This
-        happens when it is wiped after a recovery without it.
+        A node that is not in the control group sends no messages, so it cannot show that it is up again. It is
+        therefore offered a control group replica even while marked down. This happens to a node that was wiped after
+        the cluster recovered without it.
         """
         if node.node == self._node or self._refusals.is_backing_off(node.node):
             return False

@@ -49,7 +49,11 @@ class UpkeepWorker:
         options: UpkeepOptions | None = None,
         may_drain: Callable[[GroupId], Awaitable[bool]] | None = None,
     ) -> None:
-        """`may_drain` returns whether no running read still needs the block lists of a shard's deleted objects."""
+        """Creates the worker.
+
+        `may_drain` returns whether a shard may discard the block lists of deleted objects. It returns False while a
+        running read needs them.
+        """
         self._may_drain = may_drain
         self._client = client
         self._clock = clock
@@ -74,18 +78,18 @@ class UpkeepWorker:
         self._drained.retain_only(led)
         self._swept.retain_only(led)
         for group in led:
-            more = await self._trim(group) or more
-            more = await self._drain(group) or more
-            more = await self._sweep(group) or more
+            more = await self._trim_split_rows(group) or more
+            more = await self._drain_deleted_data(group) or more
+            more = await self._expire_old_rows(group) or more
         return Progress.BUSY if more else Progress.IDLE
 
-    async def _trim(self, group: GroupId) -> bool:
+    async def _trim_split_rows(self, group: GroupId) -> bool:
         """Deletes a batch of rows that a split left in a new child shard. Returns whether it did."""
         if group in self._trimmed or not self._client.view.topology().shard_map.last_group:
             return False
         deadline = self._clock.monotonic() + CALL_SECONDS
         if (await self._client.read_group(group, GetShardStanding(), deadline=deadline)).trimming:
-            if await self._must_wait(group):  # a trim also drains
+            if await self._is_blocked_by_reads(group):  # a trim also drains
                 return False
             deadline = self._clock.monotonic() + CALL_SECONDS
             await self._client.shard(group, TrimShard(limit=TRIM_ROWS), deadline=deadline)
@@ -93,7 +97,7 @@ class UpkeepWorker:
         self._trimmed.add(group)
         return False
 
-    async def _drain(self, group: GroupId) -> bool:
+    async def _drain_deleted_data(self, group: GroupId) -> bool:
         now, position = self._clock.monotonic(), self._client.position(group)
         if self._drained.is_idle(group, position, now):
             return False
@@ -102,16 +106,16 @@ class UpkeepWorker:
         if not counts.drains_waiting:
             self._drained.mark_idle(group, position)
             return False
-        if await self._must_wait(group):
+        if await self._is_blocked_by_reads(group):
             return False
         deadline = self._clock.monotonic() + CALL_SECONDS
         receipt = await self._client.shard(group, Drain(limit=DRAIN_ROWS), deadline=deadline)
         return receipt.more
 
-    async def _must_wait(self, group: GroupId) -> bool:
+    async def _is_blocked_by_reads(self, group: GroupId) -> bool:
         return self._may_drain is not None and not await self._may_drain(group)
 
-    async def _sweep(self, group: GroupId) -> bool:
+    async def _expire_old_rows(self, group: GroupId) -> bool:
         now = self._clock.monotonic()
         if now < self._swept_at.get(group, 0.0) or self._swept.is_idle(group, self._client.position(group), now):
             return False

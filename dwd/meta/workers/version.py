@@ -29,7 +29,10 @@ _log = structlog.get_logger("dwd.meta")
 
 
 class VersionWorker:
-    """Raises groups up to `newest`, this binary's version. A `finalizing` job handles those above AUTOMATIC."""
+    """Raises the groups' active versions up to `newest`, the highest version that this binary supports.
+
+    While `finalizing` returns True, versions above AUTOMATIC are left to the job that finalizes the upgrade.
+    """
 
     name = "meta.version"
     idle_seconds = 5.0
@@ -51,7 +54,10 @@ class VersionWorker:
         self._newest = newest
 
     async def work(self) -> Progress:
-        """Advances each group that is behind, even if another fails. Raises InvalidArgument for a bad version limit."""
+        """Raises the version of each group that is behind. A failure in one group does not stop the others.
+
+        Raises InvalidArgument if the `version_max` setting is invalid.
+        """
         finalized = max(AUTOMATIC, self._client.version(CONTROL_GROUP))
         allowed = min(self._newest, allowed_version(self._client.view.topology()), finalized)
         behind = [g for g in self._host.groups() if self._client.leads(g) and self._client.version(g) < allowed]

@@ -139,7 +139,7 @@ class AclSpec:
     canned: Canned | None = None
     grants: tuple[Grant, ...] = ()
     addressed: frozenset[str] = frozenset()
-    """The grantees given by email address. Each is the user whose name is that address."""
+    """The grantees that the request identified by email address. Each address is treated as a user name."""
     owner: str = ""
     """The owner that the request states, if any."""
 
