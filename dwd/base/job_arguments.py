@@ -1,4 +1,4 @@
-"""Rewrites the typed arguments of jobs into the spellings that every release reads.
+"""Rewrites the job arguments that a user entered into the spellings that every release can parse.
 
 A job keeps its arguments as texts, and any node may have to run it, also after a rollback.
 
@@ -88,7 +88,10 @@ def normalize_choices(kind: str, arguments: Mapping[str, str]) -> dict[str, str]
 
 
 def normalize_values(kind: str, arguments: Mapping[str, str], now_unix_ms: int) -> dict[str, str]:
-    """Rewrites rates, durations and instants, and the choices that jobs read in any case. Raises InvalidArgument."""
+    """Normalizes a job's rates, durations and times, and the choices that jobs read case-insensitively.
+
+    Raises InvalidArgument.
+    """
     rewrites = dict(_VALUES.get(kind, {}))
     if kind in {"backup.restore", "drill.run"}:
         rewrites["at"] = partial(restore_point, now_unix_ms=now_unix_ms)

@@ -57,7 +57,10 @@ def reserve_of(total: int) -> int:
 
 
 def ballast_of(total: int) -> int:
-    """Returns the bytes of the metadata disk that a node occupies, to free them when another program fills it."""
+    """Returns the size of the ballast: space that a node occupies on its metadata disk as a reserve.
+
+    The node frees the ballast when another program fills the disk.
+    """
     return min(reserve_of(total) // 2, 128 * MIB)
 
 

@@ -94,7 +94,10 @@ def with_legacy_names(kept: bytes) -> bytes:
 
 
 def has_exact_names(kept: bytes) -> bool:
-    """Returns False for rules from release 1.1, which treat copies and POSTs as puts, and expirations as removals."""
+    """Returns whether the encoded rules distinguish all event names.
+
+    Rules from release 1.1 do not: they treat copies and POSTs as puts, and expirations as removals.
+    """
     return kept.endswith(_EXACT_NAMES)
 
 

@@ -38,7 +38,9 @@ class DataClass(StrEnum):
 
 Classes = frozenset[DataClass]
 REGULATED: Classes = frozenset({DataClass.PHI, DataClass.PCI})
-"""The regulated classes, which have equal rank. Every access to their objects is audited, and fails closed."""
+"""The regulated classes, which have equal rank. Every access to their objects is audited, and is refused if auditing
+fails.
+"""
 _RANKS = {DataClass.PUBLIC: 0, DataClass.INTERNAL: 1, DataClass.CONFIDENTIAL: 2, DataClass.PHI: 3, DataClass.PCI: 3}
 
 
@@ -71,7 +73,10 @@ class Retention:
 
 @frozen
 class Hold:
-    """No version of the class is deleted until the hold is released. `everywhere` is as in `Retention`."""
+    """A legal hold. No object version of the class is deleted until the hold is released.
+
+    `everywhere` means that the hold was placed on all buckets, so a bucket that gains the class inherits it.
+    """
 
     name: str
     data_class: DataClass
@@ -97,11 +102,14 @@ class Classification:
         return frozenset(label.data_class for label in self.labels if label.matches(key, tags))
 
     def possible_classes(self, key: str | None = None) -> Classes:
-        """Returns the classes that an object at `key` may have, whatever its tags; without a key, any object."""
+        """Returns the classes that an object at `key` may have, whatever its tags.
+
+        Without a key, returns the classes that any object in the bucket may have.
+        """
         return frozenset(label.data_class for label in self.labels if key is None or key.startswith(label.prefix))
 
     def kept_until(self, classes: Classes, written_unix_ms: int) -> int:
-        """Returns when the retention of a version of these classes ends; 0 where it has none."""
+        """Returns when the retention of an object version with these classes ends, in Unix ms, or 0 if none applies."""
         seconds = max(
             (retention.seconds for retention in self.retentions if retention.data_class in classes), default=0
         )

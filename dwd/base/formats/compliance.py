@@ -76,7 +76,7 @@ class State(StrEnum):
 
 @frozen
 class Scope:
-    """A framework that is enabled for one bucket or, without one, for the cluster and all its buckets."""
+    """A framework and the bucket for which it is enabled. An empty `bucket` means the cluster and all its buckets."""
 
     framework: Framework
     bucket: str = ""
@@ -114,9 +114,9 @@ class Check(Protocol):
         ...
 
     async def self_test(self, scope: Scope) -> str:
-        """Attempts the forbidden thing with a canary, and returns a clause that says what was refused.
+        """Attempts the forbidden operation with a canary, and returns a clause that says what was refused.
 
-        Raises NotRefused. Even then it must leave nothing behind and harm nothing.
+        Raises NotRefused if the operation is allowed. Even then the test must leave nothing behind and harm nothing.
         """
         ...
 

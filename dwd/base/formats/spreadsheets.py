@@ -15,7 +15,10 @@ _FORMULA = re.compile(rf"[{_BLANKS}]*+[{_SIGNS}]")
 _IN_QUOTES = r'(?>[^"]++|"")*+'
 _HARMLESS = rf'[^"{_BLANKS}{_SIGNS},;][^,\r\n;\t]*+|"(?![{_BLANKS}{_SIGNS}]){_IN_QUOTES}"|{_NUMBER.pattern}|'
 _FIELDS = re.compile(rf'((?:(?:{_HARMLESS})[,\r\n]++){{0,256}})("({_IN_QUOTES})"|[^,\r\n]*+)')
-"""Matches a run of harmless fields and one more field. Python looks only at that one, which keeps large output fast."""
+"""Matches a run of harmless fields and the field after them.
+
+Python code examines only that last field, which keeps escaping fast for large output.
+"""
 
 
 def escape_csv_formulas(records: str) -> str:
