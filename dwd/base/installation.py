@@ -16,7 +16,7 @@ class Installation:
     active: Release
     installed: tuple[Release, ...]
     running: bool
-    """Whether the daemon of the active release runs. During a switch the one before it may still serve."""
+    """Whether the active release's daemon is running. During a switch, the previous release may still serve."""
     ready: bool = False
     crashes: int = 0
     """The number of unexpected daemon exits since the last switch."""
@@ -32,4 +32,7 @@ class Fitness:
 
     series: Series
     faults: tuple[str, ...] = ()
-    """Why it could not run there: settings, ports, or data that it cannot open. One sentence each."""
+    """Why the release could not run on the node: settings, ports, or data that it cannot open.
+
+    Each reason is one sentence.
+    """

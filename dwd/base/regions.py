@@ -53,15 +53,15 @@ class Region:
     joined_unix_ms: int = 0
     """When the region joined, or 0 for the founder. The region needs an initial copy of every older bucket."""
     token: str = ""
-    """The ID of the invitation with which it joined."""
+    """The ID of the invitation with which the region joined."""
     successor: int = 0
-    """The region to which its clients were redirected. While this is set, the region is a secondary."""
+    """The region to which this region's clients were redirected. While it is set, this region is a secondary."""
     seeding: bool = False
     """The region has joined but is still copying existing data. No clients are sent there."""
 
     @property
     def takes_writes(self) -> bool:
-        """Whether clients may write there."""
+        """Whether clients may write to this region."""
         return not self.witness and self.state in {RegionState.ACTIVE, RegionState.PAUSED}
 
 
@@ -84,7 +84,10 @@ class FederationConfig:
     """
 
     identity: str
-    """The id of the cluster that founded the federation, with a suffix if it did so by leaving another."""
+    """The ID of the cluster that founded the federation.
+
+    The ID has a suffix if that cluster founded this federation by leaving another federation.
+    """
     revision: int
     regions: tuple[Region, ...] = ()
     invitations: tuple[Invitation, ...] = ()
@@ -93,7 +96,7 @@ class FederationConfig:
     auto_failover_seconds: int = 0
     """A region that is unreachable for this long is failed over. 0 disables automatic failover."""
     roster_revision: int = 0
-    """The revision that last changed who is trusted (`dwd.regions.membership.core.data_regions`)."""
+    """The revision that last changed which regions are trusted (`dwd.regions.membership.core.data_regions`)."""
     pacts: tuple[Pact, ...] = ()
 
     def find_strong_config(self, bucket: str, identity: int) -> Pact | None:

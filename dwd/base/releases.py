@@ -43,7 +43,7 @@ class Release:
 
 
 def parse_releases(names: Iterable[str]) -> tuple[Release, ...]:
-    """Returns the names that are releases, the oldest first."""
+    """Parses the names that are valid release numbers and skips the rest. Returns the releases oldest first."""
     return tuple(sorted(Release.parse(name) for name in names if _RELEASE.fullmatch(name)))
 
 
@@ -69,16 +69,16 @@ SERIES = (
 THIS = Release.parse(VERSION)
 THIS_SERIES = next(series for series in SERIES if series.name == THIS.series)
 PREVIOUS_SERIES = next(series for series in SERIES if series.name == THIS_SERIES.follows)
-"""A rolling upgrade to this binary begins at that series or at its own."""
+"""The series before this binary's. A rolling upgrade to this binary starts from it or from THIS_SERIES."""
 
 
 def series_at(version: int) -> Series:
-    """Returns the series that a cluster with this active version is finalised at."""
+    """Returns the release series (major.minor) at which a cluster with this active version is finalized."""
     return next((series for series in reversed(SERIES) if series.version <= version), SERIES[0])
 
 
 def skips_a_series(source: Release, target: Release) -> bool:
-    """Returns whether a series that this binary knows lies between those of the two releases."""
+    """Returns whether going from `source` to `target` skips a series (major.minor) that this binary knows."""
     between = (Release.parse(f"{series.name}.0") for series in SERIES if series.name != target.series)
     return any(source < release < target for release in between)
 

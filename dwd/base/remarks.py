@@ -10,12 +10,19 @@ from dwd.base.redaction import REDACTED, redact_text
 
 CHARACTERS_MAX = 200
 RANDOM_RUNS_SHARE = 0.45
-"""In random text, a run of capitals, small letters or digits begins at 6 of 10 characters. In names it is 3 of 10."""
+"""The number of runs per character from which a word looks random.
+
+A run is a sequence of only uppercase letters, only lowercase letters or only digits. Random text has about 0.6 runs per
+character, and names have about 0.3.
+"""
 _LONG_WORD = re.compile(r"[A-Za-z0-9+/_\-]{16,}")
 _RUNS = tuple(map(re.compile, ("[A-Z]+", "[a-z]+", "[0-9]+")))
 _ID = re.compile(r"[0-9a-f]{8,}|[0-9A-Z]{12,}")
 _NAME = re.compile(r".{,7}|[a-z]+|(?>(?=(?i:[^aeiouy])[a-z]*[aeiouy]|[AEIOUY])[A-Z][a-z]+|[A-Z]*(?:[0-9]+|$))+")
-"""One part of a name: it is short, or made of words with vowels and of numbers, as NodeDiskIsFullOnN2 is."""
+"""Matches one part of an ordinary name, as opposed to a random secret.
+
+Such a part is short, or consists of numbers and of words with vowels, like NodeDiskIsFullOnN2.
+"""
 _LABELED_SECRET = re.compile(
     r"((?i:(?:password|passphrase|passwd|secret)(?: is| was| ?[:=])) "
     r"|(?i:password|passphrase|passwd) (?![A-Z]{2,}[0-9]|\S*-))"  # tickets and names follow the bare word too
@@ -36,7 +43,7 @@ def sanitize_remark(
 
 
 def without_secrets(text: str) -> str:
-    """Masks card numbers, secrets of a known form, what the text calls a password, and long words that look random.
+    """Masks card numbers, secrets of a known format, values labeled as passwords, and long words that look random.
 
     Hazard: a secret that looks like ordinary words or like an id passes.
     """

@@ -32,7 +32,10 @@ class Consistency(StrEnum):
     QUORUM = "quorum"
     """Writes and reads go to a majority of the bucket's regions."""
     STRONG = "strong"
-    """A majority of regions decides each change. This is set in the federation configuration, never in the document."""
+    """A majority of regions decides each change.
+
+    This level is stored in the federation configuration, never in the bucket's replication document.
+    """
 
 
 class Strategy(StrEnum):
@@ -92,9 +95,9 @@ class Replication:
     added: tuple[tuple[str, int], ...] = ()
     """The regions that became full replicas through a settings change, each with the change's time in Unix ms."""
     sources: tuple[str, ...] = ()
-    """The regions that were full replicas before, and may have objects that the added ones lack."""
+    """The regions that were full replicas before, and may have objects that the regions in `added` lack."""
     moved_unix_ms: int = 0
-    """When its regions or rules were last set."""
+    """When the bucket's regions or rules were last set."""
 
     def holds(self, region: Region) -> bool:
         """Returns whether the region is to hold some or all of the bucket's objects."""
@@ -105,12 +108,15 @@ class Replication:
         return self.holds(region) and not self.is_filtered(region)
 
     def is_filtered(self, region: Region) -> bool:
-        """Returns whether rules leave objects out for the region."""
+        """Returns whether the rules exclude some objects from replication to the region."""
         narrow = [not rule.enabled or rule.prefix or rule.tags for rule in self.rules if rule.region == region.name]
         return bool(narrow) and all(narrow)
 
     def filters(self, region: Region) -> str:
-        """Returns what the region gets, as JSON: [[prefix, [[tag, value], ...]], ...]. Empty: everything."""
+        """Encodes the filters that select the region's objects as JSON: [[prefix, [[tag, value], ...]], ...].
+
+        Returns "" if the region gets every object.
+        """
         if not self.is_filtered(region):
             return ""
         return json.dumps(
@@ -125,7 +131,7 @@ class Replication:
         return str(dict(self.added).get(region.name, joined) or "")
 
     def source_regions(self, federation: Federation, *, seeding: bool) -> tuple[Region, ...]:
-        """Returns the regions from which this one fetches missing objects."""
+        """Returns the regions from which the local region fetches missing objects."""
         return tuple(
             region
             for region in federation.peers()
@@ -134,7 +140,10 @@ class Replication:
         )
 
     def as_successor_of(self, before: Replication, federation: Federation, now_unix_ms: int) -> Replication:
-        """Returns these settings as the successor of `before`, recording the regions to seed and their sources."""
+        """Returns these settings, prepared to replace the settings `before`.
+
+        The result records which regions need an initial copy of the bucket, and which regions can supply that copy.
+        """
         members = federation.charter.members()
         added = {
             region.name: now_unix_ms for region in members if self.holds_all(region) and not before.holds_all(region)
@@ -147,15 +156,18 @@ class Replication:
         return replace(after, added=tuple(sorted((dict(before.added) | added).items())), sources=sources)
 
     def is_established(self, region: Region) -> bool:
-        """Returns whether the region was added long enough before the last placement change to seed other regions."""
+        """Returns whether the region has stored the bucket long enough to supply other regions' initial copies.
+
+        The region must have been added more than RECENT_MS before the bucket's regions or rules last changed.
+        """
         return dict(self.added).get(region.name, region.joined_unix_ms) + RECENT_MS < self.moved_unix_ms
 
     def is_settled_replica(self, region: Region) -> bool:
-        """Returns whether the region has been a full replica long enough that an old version it lacks is suspect."""
+        """Returns whether the region has been a full replica long enough that it should have all old versions."""
         return self.holds_all(region) and (region.name not in dict(self.added) or self.is_established(region))
 
     def peers(self, federation: Federation) -> tuple[Region, ...]:
-        """Returns the other regions that get what is written here."""
+        """Returns the other regions to which the local region replicates the bucket's writes."""
         return tuple(region for region in federation.peers() if self.holds(region))
 
 
@@ -171,13 +183,13 @@ def parse_consistency(text: str) -> Consistency:
 
 
 def encode_replication(replication: Replication) -> bytes:
-    """Returns the document, which is empty for the defaults."""
+    """Encodes the settings for storage. Returns b"" for the defaults."""
     return b"" if replication == Replication() else json.dumps(asdict(replication), sort_keys=True).encode()
 
 
 @lru_cache(maxsize=_DECODED_MAX)
 def decode_replication(document: bytes) -> Replication:
-    """Raises VersionRefused for a document that this release cannot read."""
+    """Decodes stored replication settings. Raises VersionRefused if this release cannot read them."""
     if not document:
         return Replication()
     try:

@@ -28,7 +28,10 @@ _COMPARISONS = {">=": ge, "<": lt}
 
 
 def refuse_unsupported() -> None:
-    """Ends the process if it cannot work, and names every reason in the form of `dwd.base.exits.report`."""
+    """Exits if the interpreter or a dependency is unsupported.
+
+    Prints every reason first, in the format of `dwd.base.exits.report`.
+    """
     if faults := list(interpreter_faults()):
         code, hint = "install.interpreter", "install dwd on a standard build of CPython 3.11 or later"
     elif faults := list(dependency_faults(sys.path)):
@@ -76,7 +79,7 @@ def dependency_faults(directories: Sequence[str]) -> Iterator[str]:
 
 
 def _find_distributions(directories: Sequence[str]) -> dict[str, str]:
-    """Returns the `.dist-info` directory of each package. As in an import, the first one counts."""
+    """Returns each package's `.dist-info` directory. As in an import, the first match on the path wins."""
     paths: dict[str, str] = {}
     for directory in directories:
         with suppress(OSError):
@@ -87,7 +90,7 @@ def _find_distributions(directories: Sequence[str]) -> dict[str, str]:
 
 
 def _find_egg_info_version(name: str, directories: Sequence[str]) -> str:
-    """Finds what a Linux distribution installed as `.egg-info`. The result is empty for a missing package."""
+    """Returns the version of a package that a Linux distribution installed as `.egg-info`, or "" if it is missing."""
     from importlib.metadata import distributions  # noqa: PLC0415 - it is slow, and seldom needed
 
     return next((package.version for package in distributions(name=name, path=list(directories))), "")

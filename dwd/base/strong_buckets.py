@@ -1,4 +1,7 @@
-"""Records which buckets are `strong`, and which regions vote on them. This is part of the federation config."""
+"""Records which buckets are strongly consistent, and which regions vote on their writes.
+
+This is part of the federation configuration.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from dwd.base.ids import RegionId
 
 PACTS_MAX = 100
 COPIES = 2
-"""The number of regions that must store a write's data before the vote on it."""
+"""The number of regions that must store a write's data before the regions vote on the write."""
 
 
 class PactState(IntEnum):
@@ -20,7 +23,7 @@ class PactState(IntEnum):
     """The regions exchange the writes that they accepted earlier."""
     ACTIVE = 1
     CLOSING = 2
-    """The regions fetch all chosen writes."""
+    """The regions fetch all writes that won their vote."""
 
 
 @frozen
@@ -51,7 +54,7 @@ class Pact:
 
 
 def strong_changing_error(bucket: str) -> Unavailable:
-    """Returns the error for a request to a bucket that is becoming strong, or ceasing to be."""
+    """Returns the error for a request that arrives while strong consistency is being turned on or off."""
     return Unavailable(
         "geo.strong_changing",
         f"consistency `strong` is being turned on or off for bucket {bucket}",
@@ -60,7 +63,7 @@ def strong_changing_error(bucket: str) -> Unavailable:
 
 
 def strong_unsupported_error(bucket: str, what: str) -> InvalidArgument:
-    """Returns the error for what a strong bucket cannot do."""
+    """Returns the error for a feature, named by `what`, that a strongly consistent bucket does not support."""
     return InvalidArgument(
         "geo.level_not_offered",
         f"consistency `strong` of bucket {bucket} does not go together with {what}",

@@ -12,7 +12,7 @@ from typing import TextIO
 COLUMNS_UNKNOWN = 80
 """The fallback width for pipes and for terminals that report no size."""
 COLUMNS_MIN = 20
-"""On a terminal that is narrower, lines break anywhere."""
+"""The minimum width assumed for a terminal. A narrower terminal breaks lines at arbitrary places."""
 _CODES = {"bold": "1", "dim": "2", "reverse": "7"}
 _CODES |= {"red": "31", "green": "32", "yellow": "33", "magenta": "35", "cyan": "36"}
 

@@ -36,14 +36,14 @@ def format_bytes(count: int) -> str:
 
 
 def format_period(seconds: int) -> str:
-    """Renders a time exactly, as `parse_duration` reads it."""
+    """Formats a duration exactly, in years if possible, in a form that `parse_duration` accepts."""
     if (years := seconds // (365 * DAY_SECONDS)) and years_seconds(years) == seconds:
         return f"{years}y"
     return format_seconds(seconds)
 
 
 def format_seconds(seconds: int) -> str:
-    """Renders a time exactly, in the largest unit up to days that divides it: "90m"."""
+    """Formats a duration exactly, in the largest unit up to days that divides it: "90m"."""
     if not seconds:
         return "0s"
     return next(f"{seconds // size}{unit}" for unit, size in reversed(_SECONDS.items()) if seconds % size == 0)
@@ -100,7 +100,7 @@ def counted(number: int, what: str, plural: str = "", *, commas: bool = False) -
 
 
 def first_few(names: Iterable[object], most: int = 6) -> str:
-    """Names the first `most` and counts the rest: "n1, n2, n3 and 4 more"."""
+    """Joins the first `most` names and counts the rest: "n1, n2, n3 and 4 more"."""
     labels = [str(name) for name in names]
     more = len(labels) - most
     return ", ".join(labels[:most]) + (f" and {more:,} more" if more > 0 else "")

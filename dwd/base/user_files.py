@@ -24,7 +24,7 @@ STANDARD_INPUT = "-"
 BYTES_MAX = MIB
 _BYTE_ORDER_MARK = "\ufeff"
 _END_OF_FILE = "\x1a"
-"""The `copy` command of Windows appends it."""
+"""The Ctrl-Z character, which the Windows `copy` command appends to files."""
 _ENCODINGS = (
     ("utf-32-le", codecs.BOM_UTF32_LE, [True, False, False, False]),
     ("utf-32-be", codecs.BOM_UTF32_BE, [False, False, False, True]),
@@ -47,7 +47,7 @@ Source = Path | str
 
 
 def read_bytes(source: Source, *, bytes_max: int = BYTES_MAX) -> bytes:
-    """Returns the content unchanged, as a signature needs it."""
+    """Returns the content byte for byte, which is what checking a signature requires."""
     with _open_source(source) as stream:
         return _check_size(stream.read(bytes_max + 1), bytes_max)
 

@@ -30,7 +30,7 @@ NULL_VERSION = 1
 LATEST = 2
 """The latest version, or the delete marker that stands in its place."""
 DISPLACED = 1 << 62
-"""IDs from this value up belong to conflict records: writes that lost against another region's."""
+"""IDs from this value up belong to conflict records: writes that lost a conflict with another region's write."""
 DRAFTED = DISPLACED | 1 << 61
 """IDs from this value up belong to drafts: writes to a strongly consistent bucket that await the regions' vote."""
 
@@ -46,7 +46,10 @@ def is_hidden_version(name: int) -> bool:
 
 
 def draft_name(dot: int) -> int:
-    """Returns the version ID of a draft. `dot` is the write's timestamp and region number."""
+    """Returns the version ID of a draft, which is a write that awaits the regions' vote.
+
+    `dot` is the write's timestamp and region number.
+    """
     return DRAFTED | dot
 
 

@@ -50,7 +50,7 @@ Lines that are being delivered may take up to the same amount of memory in addit
 OBJECT_BYTES_MAX = 4 * MIB
 PUT_SECONDS = 30.0
 LOOK_SECONDS = 1.0
-"""How soon the worker notices that lines pile up."""
+"""How often the worker checks whether buffered lines are piling up."""
 LINES_PER_TURN = 16
 CLUSTER = Caller(user="", access_key="", admin=True)
 """The internal caller that looks up bucket owners."""
@@ -65,7 +65,7 @@ _log = structlog.get_logger("dwd.gateway")
 
 
 class AccessLogs:
-    """Worker "gateway.access_logs". `record_request` is called for every request of a bucket."""
+    """The worker that buffers and delivers access logs. `record_request` is called for every request to a bucket."""
 
     name = "gateway.access_logs"
 
@@ -76,7 +76,7 @@ class AccessLogs:
         self._keep_seconds = keep_seconds
         self._lines: dict[str, deque[bytes]] = {}
         self._due: dict[str, float] = {}
-        """When each bucket's first line has waited long enough, on the monotonic clock."""
+        """When each bucket's buffered lines are due for delivery, on the monotonic clock."""
         self._sizes = Counter[str]()
         self._kept = 0
 
@@ -154,12 +154,12 @@ class AccessLogs:
             while waiting:
                 lines = _pop_batch(waiting)
                 try:
-                    await self._put(bucket, lines)
+                    await self._write_log_object(bucket, lines)
                 except DwError as error:
                     _LOST.add(len(lines))
                     _log.warning("cannot write access log", bucket=bucket, lines=len(lines), error=error.message)
 
-    async def _put(self, bucket: str, lines: list[bytes]) -> None:
+    async def _write_log_object(self, bucket: str, lines: list[bytes]) -> None:
         target = decode_target(self._objects.known_document(bucket, KIND))
         if target is None:
             return

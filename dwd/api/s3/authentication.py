@@ -39,7 +39,7 @@ class Identity:
 
 
 class Authenticator:
-    """Verifies SigV4 requests for one region, and those of version 2 where the options allow it."""
+    """Verifies SigV4 requests for one region, and SigV2 requests if the options allow them."""
 
     def __init__(self, credentials: Credentials, clock: Clock, options: GatewayOptions, middleware: Middleware) -> None:
         self._middleware = middleware
@@ -120,7 +120,7 @@ class Authenticator:
         if claim is None:
             return nobody
         if not claim.date:
-            self._allow_version_2(request)
+            self._check_sigv2_allowed(request)
         credential = await self._find_credential(claim.access_key, fields, request)
         verify_form(claim, fields["policy"], secret=credential.secret)
         _record_caller(request, credential, presigned=True)
@@ -130,7 +130,7 @@ class Authenticator:
         return _attach_facts(credential.caller, facts)
 
     async def _authenticate_v2(self, head: RequestHead, sender: Sender, now_ms: int, request: Request) -> Identity:
-        self._allow_version_2(request)
+        self._check_sigv2_allowed(request)
         claim = read_query_claim(head, now_seconds=now_ms // 1_000)
         credential = await self._find_credential(claim.access_key, head.headers, request)
         host_bucket = bucket_of_host(head.headers.get("host", ""), self._domains)
@@ -139,8 +139,11 @@ class Authenticator:
         facts = _build_facts(head, sender, now_ms, self._own_region, auth_type="REST-QUERY-STRING", version="AWS")
         return Identity(caller=_attach_facts(credential.caller, facts), payload=claim.payload, signing=None)
 
-    def _allow_version_2(self, request: Request) -> None:
-        """Marks the request, because a check may still refuse version 2 for its bucket."""
+    def _check_sigv2_allowed(self, request: Request) -> None:
+        """Marks the request as SigV2, and raises if the options disable SigV2.
+
+        The mark is needed because a later check may still refuse SigV2 for the request's bucket.
+        """
         request.signature_v2 = True
         if not self._takes_version_2:
             raise sigv2_error()

@@ -36,12 +36,15 @@ from dwd.runtime.files import Buffer
 
 SMALL_BODY_BYTES = 64 * KIB
 OFFLOAD_BYTES = 128 * KIB
-"""Below this a thread hop costs more than the digests."""
+"""Smaller buffers are hashed inline, because handing them to a thread costs more than hashing them."""
 HEAD_BYTES = 256 * KIB
-"""A client is fast if it sends this much in each step."""
+"""A client counts as fast if it sends this many bytes in each interval of `step_seconds`."""
 FILL_STEPS = 4
 SPARE_FILL_STEPS = BLOCK_BYTES // HEAD_BYTES
-"""The limit while another buffer is free. A block that is cut short is copied twice, which fragments the heap."""
+"""Replaces FILL_STEPS as the limit on waiting for a client, while there is memory for another buffer.
+
+Waiting longer helps, because a block that is cut short is copied twice, which fragments the heap.
+"""
 PIECE_BYTES, PIECE_SECONDS = 64 * KIB, 10.0
 """A slow client's data is passed on once PIECE_BYTES are buffered, or when more arrives after PIECE_SECONDS."""
 
@@ -87,7 +90,7 @@ class _Block:
         self._events: list[Event] = []
 
     def append(self, data: Buffer) -> None:
-        """Copies bytes that fit."""
+        """Copies `data` into the buffer. The caller must make sure that it fits."""
         start, self.missing = self._filled, self.missing - len(data)
         self._filled += len(data)
         self._view[start : self._filled] = data
@@ -154,7 +157,7 @@ class UploadBody:
         self._filler: asyncio.Task[None] | None = None
         self._hashing: asyncio.Future[None] | None = None
         self.sample = b""
-        """The first bytes, once they have come."""
+        """The first bytes of the body, once they have arrived."""
 
     @property
     def length(self) -> int | None:
@@ -176,7 +179,7 @@ class UploadBody:
                 is_fast = await self._await_bytes(room)
                 if not self._waiting.size:
                     break
-                lease = await self._reserve(room) if is_fast else None
+                lease = await self._lease_buffer(room) if is_fast else None
                 try:
                     yield await self._read_piece(room if lease else min(room, self._waiting.size))
                 finally:
@@ -185,7 +188,7 @@ class UploadBody:
             if self._hashing is not None:
                 await self._hashing
             self._verifier.update(memoryview(b""), await self._read_trailing_frames())
-            self._finish()
+            self._finish_verification()
         finally:
             self._waiting = Pieces()  # the traceback of an error may keep this object alive
             if self._filler is not None and self._filler.cancel():
@@ -214,11 +217,14 @@ class UploadBody:
                 pieces.append(event.data)
         data = pieces[0] if len(pieces) == 1 else b"".join(pieces)
         self._verifier.update(memoryview(data), events)
-        self._finish()
+        self._finish_verification()
         return data
 
     async def _await_bytes(self, room: int) -> bool:
-        """Waits for enough bytes to pass on, or for the end. Returns whether they are the fast start of a block."""
+        """Waits until there are enough bytes to pass on, or the body ends.
+
+        Returns True if the bytes start a block and arrived within `step_seconds`, which means that the client is fast.
+        """
         began, starts_block = self._filling.deadline_after(0), not self._taken % BLOCK_BYTES
         if self._filler is not None:
             await self._filler
@@ -238,7 +244,7 @@ class UploadBody:
             if lease:
                 lease.release()
 
-    async def _reserve(self, room: int) -> Lease | None:
+    async def _lease_buffer(self, room: int) -> Lease | None:
         """Leases memory for a buffer. If the body may be small, returns None instead of waiting. Raises Busy."""
         if (self._length or self._taken) <= SMALL_UPLOAD_BYTES:
             return self._filling.try_take(room, line=self)
@@ -264,7 +270,7 @@ class UploadBody:
         return data
 
     async def _fill_while_fast(self, block: _Block) -> None:
-        self._filler = asyncio.create_task(self._fill(block))  # noqa: TID251 - `chunks` awaits it
+        self._filler = asyncio.create_task(self._fill_block(block))  # noqa: TID251 - `chunks` awaits it
         self._filler.add_done_callback(_consume_exception)
         for step in range(SPARE_FILL_STEPS):
             if step >= FILL_STEPS and self._filling.free < BLOCK_BYTES:
@@ -277,7 +283,7 @@ class UploadBody:
             if missing - block.missing < HEAD_BYTES and not self._source.ready:
                 return
 
-    async def _fill(self, block: _Block) -> None:
+    async def _fill_block(self, block: _Block) -> None:
         """Reads into the block until it is full or the body ends.
 
         The queue is empty while the block lacks bytes, so an unframed piece that fits can skip it.
@@ -286,7 +292,7 @@ class UploadBody:
             piece = await self._source.read()
             if self._decoder is None and 0 < len(piece) <= block.missing:
                 block.append(piece)
-            elif self._queue(piece):
+            elif self._enqueue_piece(piece):
                 block.fill_from(self._waiting)
 
     async def _read_trailing_frames(self) -> list[Event]:
@@ -307,9 +313,9 @@ class UploadBody:
 
     async def _receive(self) -> bool:
         """Queues the next bytes of the source. Returns False at its end."""
-        return not self._has_ended and self._queue(await self._source.read())
+        return not self._has_ended and self._enqueue_piece(await self._source.read())
 
-    def _queue(self, piece: bytes) -> bool:
+    def _enqueue_piece(self, piece: bytes) -> bool:
         if not piece:
             self._has_ended = True
             return False
@@ -325,7 +331,7 @@ class UploadBody:
         hashing.add_done_callback(_consume_exception)
         return hashing
 
-    def _finish(self) -> None:
+    def _finish_verification(self) -> None:
         trailers: dict[str, str] = {}
         if self._decoder is not None:
             self._decoder.finish()

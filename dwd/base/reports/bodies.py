@@ -1,4 +1,4 @@
-"""Makes the part of a report's file that its signature covers (`dwd.base.formats.signed_reports`)."""
+"""Renders the signed part of a report file. `dwd.base.formats.signed_reports` adds the signature."""
 
 from __future__ import annotations
 
@@ -21,6 +21,6 @@ def render_report_body(report: object, sheet: Sheet, form: str, signer: str) -> 
 
 
 def json_body(report: object, signer: str) -> bytes:
-    """Returns the dataclass as JSON, up to where its signature follows."""
+    """Renders the dataclass as a JSON object that is left open, so that the signature can be appended."""
     document = {**json.loads(to_json(report)), "signer": signer}
     return json.dumps(document, indent=2).removesuffix("\n}").encode() + b","

@@ -30,7 +30,10 @@ _WIDTH = A4[0] - 2 * (_MARGIN + _PADDING)
 _SECTION_HEIGHT_MIN = 160
 """A section begins on a new page unless this many points are left for its heading and its first rows."""
 _ROW_LINES = 20
-"""A longer row is divided, so that a page can end within it. reportlab's own division fails for some heights."""
+"""A table row with more lines than this is split, so that a page can end within the row.
+
+reportlab's own row splitting fails for some heights.
+"""
 
 
 @frozen(kw_only=False)

@@ -26,7 +26,7 @@ class Stored(Protocol):
     """A source of the values that operators have set, such as the control group's `Topology`."""
 
     def setting(self, name: str) -> str:
-        """Returns the text under a key; it is empty where nothing is set."""
+        """Returns the stored text of the setting with this key, or "" if it is not set."""
         ...
 
 
@@ -68,15 +68,15 @@ class Setting(Generic[T]):
     per: Level | None = None
     """The level that may override the cluster's value: NODE, BUCKET or REGION."""
     contradiction: Rule | None = None
-    """Explains a conflict with other settings. A change that causes one is rejected."""
+    """A rule that explains a conflict with other settings. A change that causes a conflict is rejected."""
     ineffective: Rule | None = None
-    """Explains why other settings leave this one without effect. Setting it is then rejected."""
+    """A rule that explains why other settings make this setting ineffective. Setting a value is then rejected."""
     danger: Rule | None = None
     """Describes the value's irreversible effects. The operator must confirm them first."""
     portable: bool = True
     """Whether the cluster-level value is meaningful in another cluster, and so is included in backups."""
     former_default: tuple[int, T] | None = None
-    """An active version, and the default that applies below that version.
+    """A pair of an active cluster version and the default value that applies below that version.
 
     Finalizing stores the former default as an explicit value, so existing clusters keep it.
     """
@@ -91,7 +91,11 @@ class Setting(Generic[T]):
         return self.resolve(stored, Scope(node=node, bucket=bucket, region=region) if self.per else CLUSTER).value
 
     def find_former_default(self, stored: Stored, active_version: int) -> T | None:
-        """Returns the former default if it applies: the version is older, and no other value was chosen."""
+        """Returns an earlier release's default if that still applies, or else None.
+
+        It applies while `active_version` predates the change of default, and the setting resolves to the current
+        default.
+        """
         if self.former_default is None or self.of(stored) != self.default:
             return None
         changed_at, value = self.former_default

@@ -20,7 +20,7 @@ _SCOPED_KEY = re.compile(r"(.+?)(?:@node/([0-7][0-9a-f]{15})|@bucket/(.+)|\.([0-
 
 
 class Level(StrEnum):
-    """The source of a value. The last three override the cluster, which overrides the tier and the default."""
+    """The source of a value. BUCKET, NODE and REGION override CLUSTER, which overrides TIER and DEFAULT."""
 
     DEFAULT = "default"
     TIER = "tier"

@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 class Kind(ABC, Generic[T]):
-    """A type with its bounds."""
+    """The type of a setting's value, with its bounds."""
 
     @property
     @abstractmethod

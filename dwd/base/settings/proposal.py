@@ -62,7 +62,10 @@ class Proposal:
                 yield Effect(setting=setting, scope=scope, before=before, after=after)
 
     def find_overridden_defaults(self) -> Iterator[tuple[AnySetting, Layer[Any]]]:
-        """Yields each setting whose explicit value overrides a changed tier default, together with that default."""
+        """Yields the settings whose tier default changes but is overridden by an explicit value.
+
+        Each setting is paired with its new default.
+        """
         for setting in self._catalogue.values():
             before, after = (_resolve_default(setting, texts) for texts in (self.before, self.after))
             if before.value != after.value != setting.of(self.after):
@@ -98,7 +101,7 @@ class Proposal:
                     )
 
     def require_effective(self) -> None:
-        """Raises InvalidArgument settings.ineffective for a value that is set here and would do nothing."""
+        """Raises InvalidArgument settings.ineffective if the change sets a value that would have no effect."""
         for setting, scope in self._stored:
             if self.edits.get(setting.key_in(scope)) and (
                 why := _evaluate_rule(setting.ineffective, self.after, scope)

@@ -1,4 +1,4 @@
-"""Counts requests against the objectives. It is on the path of every request, and reads no clock.
+"""Counts requests against the service level objectives. The meter runs for every request, and reads no clock.
 
 Invariant: its size depends on the objectives alone, however many buckets there are.
 """
@@ -20,7 +20,7 @@ _SMALL, _LARGE = RequestClass.SMALL, RequestClass.LARGE
 
 @dataclass(slots=True, kw_only=True)
 class Count:
-    """The counts of one series. `buckets` and `codes` are partial breakdowns of the bad requests."""
+    """The request counts of one objective. `buckets` and `codes` are partial breakdowns of the bad requests."""
 
     series: str
     total: int = 0
@@ -42,7 +42,7 @@ class Count:
 
 
 _CountersByClass = Mapping[RequestClass | None, tuple[tuple[Count, float], ...]]
-"""A bucket's counters and their latency bounds, by request class. The key None holds those for availability."""
+"""A bucket's counters and their latency bounds, by request class. The key None holds the availability counters."""
 
 
 class SloMeter:
@@ -88,7 +88,7 @@ class SloMeter:
         return any(count.total for count in self._counts.values())
 
     def take(self) -> list[Count]:
-        """Returns what was counted since the last call."""
+        """Returns the counts since the last call, and resets the counters."""
         counts = []
         for count in self._counts.values():
             if count.total:

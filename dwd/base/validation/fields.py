@@ -82,7 +82,7 @@ class TextField:
 
 @frozen
 class NumberField:
-    """A whole number, judged by its value and not by how it is written."""
+    """An integer field. Its limits apply to the number's value, not to how many digits it is written with."""
 
     name: str
     about: str

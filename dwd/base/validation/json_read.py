@@ -73,12 +73,12 @@ class _Reader:
         """The value of the last string or scalar token."""
 
     def document(self) -> Work[Json]:
-        value = yield from self._value(self._read_token(), 0)
+        value = yield from self._parse_value(self._read_token(), 0)
         if self._read_token() != _END:
             raise self._syntax_error("the end of the document")
         return value
 
-    def _value(self, kind: str, depth: int) -> Work[Json]:
+    def _parse_value(self, kind: str, depth: int) -> Work[Json]:
         self._values += 1
         if self._values > self._values_max:
             raise invalid_json_error("size", f"at most {self._values_max:,} values", at=self._offset)
@@ -100,7 +100,7 @@ class _Reader:
         if kind == "]":
             return items
         while True:
-            items.append((yield from self._value(kind, depth)))
+            items.append((yield from self._parse_value(kind, depth)))
             kind = self._read_token()
             if kind == "]":
                 return items
@@ -118,7 +118,7 @@ class _Reader:
             if name in members:
                 raise invalid_json_error("duplicate", "unique names in an object", at=self._offset)
             self._expect(self._read_token(), ":")
-            members[name] = yield from self._value(self._read_token(), depth)
+            members[name] = yield from self._parse_value(self._read_token(), depth)
             kind = self._read_token()
             if kind == "}":
                 return members

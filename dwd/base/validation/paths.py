@@ -12,7 +12,7 @@ from urllib.parse import unquote
 from dwd.base.validation.rules import NO_CONTROLS, UTF8, Rule
 
 DECODINGS_MAX = 4
-"""How often a name may be percent-encoded before it is refused for that alone."""
+"""The limit on rounds of percent-decoding. A name that still changes in the last round is rejected."""
 
 _RESERVED_ON_WINDOWS = frozenset(
     {"con", "prn", "aux", "nul", *(f"{port}{number}" for port in ("com", "lpt") for number in "123456789")}

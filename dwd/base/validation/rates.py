@@ -40,7 +40,7 @@ class Rates:
             return wait_seconds
         self._full_at[caller] = full_at
         self._full_at.move_to_end(caller)
-        self._forget(now)
+        self._evict_callers(now)
         return 0.0
 
     def take_or_refuse(self, caller: str, now: float, code: str) -> Busy | None:
@@ -51,7 +51,7 @@ class Rates:
         message = f"rate limit exceeded: {self._rate.per_second:g} requests per second per caller"
         return Busy(code, message, retry_after_seconds=math.ceil(seconds))
 
-    def _forget(self, now: float) -> None:
+    def _evict_callers(self, now: float) -> None:
         while self._full_at:
             caller, full_at = next(iter(self._full_at.items()))
             if full_at > now and len(self._full_at) <= CALLERS_MAX:

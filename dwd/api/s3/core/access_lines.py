@@ -22,7 +22,7 @@ from dwd.objects.s3protocol.xml_read import children, malformed_xml, parse_docum
 from dwd.objects.s3protocol.xml_write import document, element
 
 KIND = "logging"
-"""The bucket's document that says where its log goes."""
+"""The kind of the bucket configuration document that names the access log's destination."""
 _NOTHING = "-"
 _SECRET = re.compile(r"(Signature|Security(?:-|%2D)Token|customer(?:-|%2D)key)=[^&\s]*", re.IGNORECASE)
 """Matches the secrets in presigned URLs of both signature versions."""
@@ -88,7 +88,7 @@ class Access:
     error: str
     sent: int
     size: int | None
-    """The whole object's bytes, where they are known."""
+    """The size of the whole object in bytes, if known."""
     milliseconds: int
     referer: str
     agent: str

@@ -28,7 +28,7 @@ class AttributesQuery:
 
 
 def read_attributes_query(headers: Mapping[str, str]) -> AttributesQuery:
-    """Raises InvalidArgument s3.invalid_argument."""
+    """Parses the headers of a GetObjectAttributes request. Raises InvalidArgument s3.invalid_argument."""
     wanted = frozenset(name.strip() for name in headers.get(_WANTED, "").split(",") if name.strip())
     if not wanted or not wanted <= _NAMES:
         raise InvalidArgument("s3.invalid_argument", "Invalid attribute name specified.", argument_name=_WANTED)

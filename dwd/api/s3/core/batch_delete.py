@@ -50,7 +50,7 @@ class Outcome:
 
 
 def read_batch(data: bytes) -> Work[Batch]:
-    """Raises InvalidArgument s3.malformed_xml, s3.invalid_argument."""
+    """Parses the body of a DeleteObjects request. Raises InvalidArgument s3.malformed_xml, s3.invalid_argument."""
     tree = yield from parse_document(data, "Delete")
     objects = children(tree, "Object")
     if not 0 < len(objects) <= KEYS_MAX:

@@ -21,7 +21,7 @@ _OWNERSHIP = "x-amz-object-ownership"
 
 
 def read_ownership(data: bytes) -> Work[Ownership]:
-    """Raises InvalidArgument s3.malformed_xml."""
+    """Parses an OwnershipControls document. Raises InvalidArgument s3.malformed_xml."""
     tree = yield from parse_document(data, "OwnershipControls")
     rules = children(tree, "Rule")
     if len(rules) != 1:

@@ -15,14 +15,17 @@ from typing import TypeVar
 
 BRACKET_DEPTH_MAX = 63
 _CLASSES = dict(zip(("L", "R", "AL", "EN", "AN", "ES", "ET", "CS", "NSM", "BN"), "LRAEN+$,mm", strict=True))
-"""One character for each class, so that the rules are regular expressions. A neutral is a space."""
+"""Maps each bidi class to one character, so that the rules can be written as regular expressions.
+
+The neutral classes are represented by a space.
+"""
 _CLOSING = {"(": ")", "[": "]", "{": "}"}
 
 Item = TypeVar("Item")
 
 
 def levels_of(text: str) -> list[int]:
-    """Returns the level of each character. An odd level runs from right to left."""
+    """Returns the bidi embedding level of each character. Text at an odd level runs from right to left."""
     kinds = "L" + "".join(_CLASSES.get(unicodedata.bidirectional(character), " ") for character in text)
     kinds = re.sub("(.)m+", lambda run: run[1] * len(run[0]), kinds)  # W1
     kinds = re.sub("A[^LR]*", lambda run: run[0].replace("E", "N"), kinds).replace("A", "R")  # W2, W3

@@ -1,4 +1,4 @@
-"""Draws lines of text, and embeds their clusters as glyphs of Type 3 fonts.
+"""Draws lines of text in a PDF. Each character cluster is embedded as one glyph of a Type 3 font.
 
 Such a glyph can come from any kind of font file. It maps back to its characters, so readers can search and copy text.
 
@@ -21,9 +21,9 @@ from dwd.base.reports.pdf.typesetting import STANDARD_ENCODING, Line, Piece
 GLYPHS_PER_FONT = 100
 """The maximum number of entries in one block of a character map."""
 MAPPED_CHARACTERS_MAX = 32
-"""Readers refuse a glyph that stands for a longer text."""
+"""The most characters that one glyph may map to. PDF viewers reject a glyph with more."""
 _FIRST_CODE = 33
-"""Readers take the code 32 for a space."""
+"""The first glyph code. It is above 32 because PDF viewers treat code 32 as a space."""
 _CHARACTER_MAP = """/CIDInit /ProcSet findresource begin
 12 dict begin
 begincmap

@@ -1,4 +1,4 @@
-"""Finds a font of the system for a text, and shapes it with HarfBuzz. Lengths are thousandths of the font size."""
+"""Finds a system font for a text, and shapes the text with HarfBuzz. Lengths are thousandths of the font size."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ EM = 1_000
 FILES_MAX = 5_000
 _SUFFIXES = (".ttf", ".otf", ".ttc", ".otc")
 _UNSUITED = re.compile("bold|italic|oblique|light|thin|black|condensed|color|lastresort|nastaliq")
-"""Other styles, fonts without outlines, fonts of boxes, and fonts that are too tall for a line."""
+"""Matches font files to skip: non-regular styles, and fonts that lack outlines, draw boxes or are too tall."""
 
 Point = tuple[float, float]
 
 
 @frozen(kw_only=False)
 class Cluster:
-    """The smallest part of a text that can be drawn alone, such as a syllable. `outline` is a path of PDF."""
+    """The smallest part of a text that can be drawn alone, such as a syllable. `outline` is a PDF path."""
 
     text: str
     width: float
@@ -50,7 +50,7 @@ class SystemFonts:
         self._clusters: dict[Cluster, Cluster] = {}
 
     def font_for(self, text: str) -> Path | None:
-        """Returns a font that has all characters of the text. One that is named after their script comes first."""
+        """Returns a font that has all characters of the text, preferring a font named after the text's script."""
         if text not in self._found:
             script, needed = script_of(text[0]), set(MODIFIERS.sub("", text))
             if script not in self._ranked:
@@ -60,7 +60,7 @@ class SystemFonts:
         return self._found[text]
 
     def shape_text(self, text: str, path: Path, *, right_to_left: bool) -> Iterator[Cluster]:
-        """Yields the clusters in the order of reading."""
+        """Shapes the text with the font at `path`, and yields its clusters in reading order."""
         font, buffer = self._load_font(path), uharfbuzz.Buffer()
         buffer.add_codepoints([ord(character) for character in text])
         buffer.direction, buffer.language = "rtl" if right_to_left else "ltr", "und"
@@ -118,7 +118,7 @@ def _rank_font(name: str, script: str) -> tuple[bool, bool, bool, int]:
 
 
 class _Pen:
-    """Collects outlines as operations of PDF. HarfBuzz turns quadratic curves into cubic ones."""
+    """Collects glyph outlines as PDF path operations. HarfBuzz turns quadratic curves into cubic ones."""
 
     def __init__(self, origin: Point) -> None:
         self.operations: list[str] = []

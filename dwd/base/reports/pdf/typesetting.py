@@ -41,7 +41,10 @@ def width_of(line: Line) -> float:
 
 
 def typeset_lines(text: str, standard: str, fonts: SystemFonts, width: float) -> list[Line]:
-    """Returns lines of at most `width` thousandths of the font size, with their pieces from left to right."""
+    """Shapes the text and wraps it into lines, whose pieces are ordered from left to right.
+
+    `width` is the maximum line width, in thousandths of the font size.
+    """
     lines = (line for part in text.split("\n") for line in _wrap_lines(_shape_pieces(part, standard, fonts), width))
     return [in_visual_order(line, lambda piece: piece.level) for line in lines]
 
@@ -69,9 +72,9 @@ def _shape_pieces(text: str, standard: str, fonts: SystemFonts) -> Iterator[Piec
 
 
 def _split_by_font(text: str, standard: str, fonts: SystemFonts) -> Iterator[tuple[str, Path | str]]:
-    """Yields the parts of the text with their fonts. A word stays in one font if any has all of it."""
+    """Yields the parts of the text with their fonts. A word is split only if no font has all its characters."""
 
-    def font_for(part: str) -> Path | str | None:
+    def find_font(part: str) -> Path | str | None:
         return standard if _is_western(part) else fonts.font_for(part) if MODIFIERS.sub("", part) else None
 
     for is_visible, positions in groupby(range(len(text)), lambda position: is_visible_at(text, position)):
@@ -80,10 +83,10 @@ def _split_by_font(text: str, standard: str, fonts: SystemFonts) -> Iterator[tup
             yield part, CODE_POINT_FONT
             continue
         for word in _split_by_script(part):
-            if word_font := font_for(word):
+            if word_font := find_font(word):
                 yield word, word_font
             else:
-                yield from (("".join(group), font or CODE_POINT_FONT) for font, group in groupby(word, font_for))
+                yield from (("".join(group), font or CODE_POINT_FONT) for font, group in groupby(word, find_font))
 
 
 def _split_by_script(text: str) -> Iterator[str]:

@@ -115,6 +115,7 @@ class Members:
     names: Node
 
     def hold(self, validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+        """Validates each member of an object against its schemas, and returns the first failure or None."""
         for name, member in value.items() if isinstance(value, dict) else ():
             failure = yield from validator.hold(self.names, name, place)
             if failure is not None:
@@ -139,6 +140,7 @@ class Items:
     others: Node
 
     def hold(self, validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+        """Validates each element of an array against its schema, and returns the first failure or None."""
         for index, item in enumerate(value if isinstance(value, list) else ()):
             node = self.first[index] if index < len(self.first) else self.others
             failure = yield from validator.hold(node, item, (place, index))

@@ -52,12 +52,12 @@ def _compile_enum(spec: Json) -> Check:
     scalars = frozenset((isinstance(item, bool), item) for item in spec if not isinstance(item, list | dict))
     containers: list[Json] = [item for item in spec if isinstance(item, list | dict)]
 
-    def holds(value: Json) -> bool:
+    def is_listed(value: Json) -> bool:
         if isinstance(value, list | dict):
             return any(same(item, value) for item in containers)
         return (isinstance(value, bool), value) in scalars
 
-    return Check("enum", f"one of {_abbreviate(spec)}", object, holds, _estimate_steps(containers))
+    return Check("enum", f"one of {_abbreviate(spec)}", object, is_listed, _estimate_steps(containers))
 
 
 def _compile_const(spec: Json) -> Check:
@@ -76,12 +76,12 @@ def _abbreviate(value: Json) -> str:
 
 
 def _define_bound(keyword: str, words: str, holds: Callable[[float, float], bool]) -> Callable[[Json], Check]:
-    def read(limit: Json) -> Check:
+    def compile_check(limit: Json) -> Check:
         if not _is_number(limit):
             raise Unfit("a number")
         return Check(keyword, f"{words} {limit}", NUMBER, lambda value: isinstance(value, bool) or holds(value, limit))
 
-    return read
+    return compile_check
 
 
 def _compile_multiple_of(divisor: Json) -> Check:
@@ -97,14 +97,14 @@ def _compile_multiple_of(divisor: Json) -> Check:
     )
 
 
-def _count(keyword: str, kind: type, words: str, *, at_most: bool) -> Callable[[Json], Check]:
-    def read(spec: Json) -> Check:
+def _define_size_limit(keyword: str, kind: type, words: str, *, at_most: bool) -> Callable[[Json], Check]:
+    def compile_check(spec: Json) -> Check:
         limit = require_count(spec)
         if at_most:
             return Check(keyword, f"at most {limit} {words}", kind, lambda value: len(value) <= limit)
         return Check(keyword, f"at least {limit} {words}", kind, lambda value: len(value) >= limit)
 
-    return read
+    return compile_check
 
 
 def _compile_required(spec: Json) -> Check:
@@ -159,12 +159,12 @@ CHECKS: Mapping[str, Callable[[Json], Check]] = {
     "exclusiveMinimum": _define_bound("exclusiveMinimum", "numbers above", lambda value, limit: value > limit),
     "exclusiveMaximum": _define_bound("exclusiveMaximum", "numbers below", lambda value, limit: value < limit),
     "multipleOf": _compile_multiple_of,
-    "minLength": _count("minLength", str, "characters", at_most=False),
-    "maxLength": _count("maxLength", str, "characters", at_most=True),
-    "minItems": _count("minItems", list, "items", at_most=False),
-    "maxItems": _count("maxItems", list, "items", at_most=True),
-    "minProperties": _count("minProperties", dict, "members", at_most=False),
-    "maxProperties": _count("maxProperties", dict, "members", at_most=True),
+    "minLength": _define_size_limit("minLength", str, "characters", at_most=False),
+    "maxLength": _define_size_limit("maxLength", str, "characters", at_most=True),
+    "minItems": _define_size_limit("minItems", list, "items", at_most=False),
+    "maxItems": _define_size_limit("maxItems", list, "items", at_most=True),
+    "minProperties": _define_size_limit("minProperties", dict, "members", at_most=False),
+    "maxProperties": _define_size_limit("maxProperties", dict, "members", at_most=True),
     "required": _compile_required,
     "dependentRequired": _compile_dependent_required,
 }

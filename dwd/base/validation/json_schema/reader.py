@@ -29,7 +29,7 @@ _ANNOTATIONS = frozenset(
 )
 """Annotation keywords, which never fail validation."""
 _REQUIRES = {"then": "if", "else": "if", "minContains": "contains", "maxContains": "contains"}
-"""Keywords that mean nothing without another."""
+"""Maps each dependent keyword to the keyword without which it has no effect."""
 _APPLIED = frozenset(
     {
         *("$ref", "$defs", "definitions", "not", "if", "dependentSchemas"),
@@ -58,7 +58,7 @@ class Reader:
         """Compiles the document and returns its root node. Raises InvalidArgument validation.schema."""
         root = self._node(self._document, "#")
         while self._unread:
-            self._fill(*self._unread.pop())
+            self._compile_node(*self._unread.pop())
             yield
         self._reject_cycles()
         return root
@@ -76,7 +76,7 @@ class Reader:
             self._unread.append((self._nodes[id(spec)], spec, place))
         return self._nodes[id(spec)]
 
-    def _fill(self, node: Node, spec: Given, place: str) -> None:
+    def _compile_node(self, node: Node, spec: Given, place: str) -> None:
         self._refuse_unknown(spec, place)
         for keyword, value in spec.items():
             try:
@@ -87,7 +87,7 @@ class Reader:
         if "pattern" in spec:
             node.parts.append((str, applicators.match_pattern(_compile_pattern(spec["pattern"], f"{place}/pattern"))))
         self._compile_applicators(node, spec, place)
-        self._members(node, spec, place)
+        self._compile_members(node, spec, place)
         self._compile_items(node, spec, place)
 
     def _refuse_unknown(self, spec: Given, place: str) -> None:
@@ -122,7 +122,7 @@ class Reader:
         for name, schema in self._read_map(spec, "dependentSchemas", place).items():
             node.apply(dict, applicators.dependent_schema(name), [schema])
 
-    def _members(self, node: Node, spec: Given, place: str) -> None:
+    def _compile_members(self, node: Node, spec: Given, place: str) -> None:
         if _MEMBER_KEYWORDS.isdisjoint(spec):
             return
         patterns = self._read_map(spec, "patternProperties", place)

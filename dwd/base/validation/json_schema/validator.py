@@ -16,7 +16,10 @@ from dwd.base.validation.json_read import Json
 from dwd.base.work import Work
 
 STEPS_MAX = 500_000
-"""A step applies one schema to one value, in about a microsecond. This allows five for each of 100,000 values."""
+"""The most steps for one document, which is five steps for each of 100,000 values.
+
+A step applies one schema to one value, and takes about a microsecond.
+"""
 STEPS_A_PIECE = 1_000
 DEPTH_MAX = 200
 """The deepest nesting of schemas being applied. Each level takes two frames of the interpreter's stack."""
@@ -42,7 +45,7 @@ class Check:
     kind: type | tuple[type, ...]
     holds: Callable[[Any], bool]
     steps: int = 0
-    """Its cost, beyond the one step that every schema takes."""
+    """The check's cost, in addition to the one step that every schema takes."""
 
 
 Part = Callable[["Validator", Json, Place], Work[Failure | None]]
@@ -51,7 +54,7 @@ Part = Callable[["Validator", Json, Place], Work[Failure | None]]
 
 @dataclass(slots=True, eq=False)
 class Node:
-    """One schema. Its `checks` come first: they are cheap, and tell alternatives apart."""
+    """A compiled schema. Its `checks` run first, because they are cheap and rule out wrong alternatives early."""
 
     checks: list[Check] = field(default_factory=list)
     parts: list[tuple[type, Part]] = field(default_factory=list)
@@ -61,6 +64,7 @@ class Node:
     """The subschemas that apply to the value itself."""
 
     def check(self, check: Check) -> None:
+        """Adds a check to this schema, without running it."""
         self.checks.append(check)
         self.steps += check.steps
 
