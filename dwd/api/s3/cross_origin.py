@@ -12,9 +12,12 @@ from dwd.base.errors import Corrupt, InvalidArgument, PermissionDenied, Unavaila
 from dwd.objects.ports import Objects
 
 KIND = "cors"
-"""The bucket's document that holds its rules."""
+"""The kind of the bucket configuration document that holds the CORS rules."""
 _OPEN = (CorsRule(origins=("http*", "*"), methods=tuple(sorted(METHODS)), headers=("*",)),)
-"""MinIO's default. The first pattern repeats the origin, which requests with credentials need."""
+"""MinIO's default rule, which allows every origin.
+
+The pattern "http*" makes the response echo the origin instead of "*", as requests with credentials require.
+"""
 
 
 def preflight(objects: Objects, head: RequestHead) -> Reply:
@@ -49,7 +52,7 @@ def with_cors(objects: Objects, reply: Reply, *, bucket: str, method: str, heade
 
 
 def _try_load_rules(objects: Objects, bucket: str) -> tuple[CorsRule, ...]:
-    """Returns no rules if they cannot be loaded, because the request itself has already been handled."""
+    """Loads the bucket's CORS rules. On failure it returns no rules, because the request was already handled."""
     try:
         return _load_rules(objects, bucket)
     except (Corrupt, Unavailable):

@@ -10,7 +10,7 @@ from dwd.base.units import KIB, MIB
 from dwd.runtime.files import Buffer
 
 UNCOUNTED_BYTES = 256 * KIB
-"""A document is never dropped before it has this size."""
+"""Documents up to this size do not count against the memory limit, and are never dropped."""
 BUFFERED_BYTES_MAX = 64 * MIB
 
 
@@ -22,7 +22,7 @@ class _Document:
 
 
 class DocumentBuffers:
-    """Drops the documents that arrive most slowly when all together exceed the limit."""
+    """Buffers incoming documents. When their total size exceeds the limit, the slowest uploads are dropped."""
 
     def __init__(self, limit: int = BUFFERED_BYTES_MAX) -> None:
         self.limit = limit

@@ -151,11 +151,14 @@ class Reply:
     body: Buffer = b""
     stream: AsyncGenerator[Buffer | list[Buffer], None] | None = None
     ahead: list[Buffer] = field(default_factory=list)
-    """Buffers prefetched from `stream`. This list and those of the stream are emptied when they are sent."""
+    """Buffers prefetched from `stream`. Sending empties this list, and each list that `stream` yields."""
     length: int | None = None
     object_bytes: int | None = None
     touched: Sequence[Touched] = ()
-    """The other objects that the request read or deleted. Access logs use this and `object_bytes`, the full size."""
+    """The other objects that the request read or deleted.
+
+    Access logs use this field and `object_bytes`, which is the full size of the requested object.
+    """
 
 
 Handler = Callable[[Exchange], Awaitable[Reply]]

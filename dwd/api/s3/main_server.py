@@ -21,7 +21,10 @@ class MainServer(Protocol):
         ...
 
     def suspects(self, request: Request) -> bool:
-        """Returns whether the main server's checks must see this caller. This is called after authentication."""
+        """Returns whether this caller's request must go through the main server's checks.
+
+        This is called after authentication.
+        """
         ...
 
     async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
@@ -37,7 +40,7 @@ class OtherRegions(Protocol):
     """Forwards multipart upload requests to the region in which the upload began."""
 
     def home_of(self, head: RequestHead) -> Region | None:
-        """Returns the other region that has to carry the request out, if any."""
+        """Returns the other region that must handle this multipart upload request, or None to handle it locally."""
         ...
 
     async def forward(self, home: Region, head: RequestHead, body: BodySource, record: AccessRecord) -> Reply:

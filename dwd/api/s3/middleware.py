@@ -56,9 +56,13 @@ EFFECTS: Mapping[Operation, Effect] = {
     **{operation: Effect.LOOK if operation.value.startswith("Get") else Effect.POLICY for operation in Operation},
     **{operation: effect for effect, operations in _OPERATIONS_BY_EFFECT.items() for operation in operations},
 }
-"""Each key of DeleteObjects is a separate request. Unlisted operations other than Get* are audited by default."""
+"""Maps each operation to its effect, the category by which the middleware checks and audits it.
+
+DeleteObjects is only a LOOK because each of its keys becomes a separate request. Unlisted operations other than Get*
+are audited by default.
+"""
 _S3, _LIST, _READ, _POLICY = Interface.S3, Effect.LIST, Effect.READ, Effect.POLICY
-"""A global is looked up faster than a member of an enum."""
+"""Aliases for speed: a global is looked up faster than an enum member."""
 
 
 def build_middleware_request(head: RequestHead, operation: Operation, record: AccessRecord) -> Request:

@@ -1,4 +1,4 @@
-"""The aws-chunked framing, as a push decoder.
+"""Decodes the aws-chunked framing incrementally, as bytes arrive.
 
     hex-size [;chunk-signature=HEX] CRLF  data  CRLF     any number of times
     0        [;chunk-signature=HEX] CRLF                 the last chunk
@@ -91,7 +91,7 @@ class ChunkedDecoder:
                 if self._left == 0:
                     self._state = _State.AFTER_DATA
             else:
-                offset = self._take_line(data, offset, events)
+                offset = self._consume_line(data, offset, events)
         return events
 
     def finish(self) -> None:
@@ -101,7 +101,7 @@ class ChunkedDecoder:
         if self._state is not _State.DONE or self._line:
             raise _framing_error("the body ends inside a chunk")
 
-    def _take_line(self, data: bytes, offset: int, events: list[Event]) -> int:
+    def _consume_line(self, data: bytes, offset: int, events: list[Event]) -> int:
         end = min(offset + LINE_BYTES_MAX, len(data))
         stop = data.find(b"\n", offset, end)
         line = data[offset : end if stop < 0 else stop]

@@ -92,7 +92,8 @@ def parse_write_condition(headers: Mapping[str, str]) -> Precondition:
 def parse_delete_condition(headers: Mapping[str, str], *, version: str) -> Sighting | None:
     """Parses a DELETE's conditions on size, modification time, or a specific version's ETag.
 
-    Returns None if there are none, even with If-Match on the object. Raises InvalidArgument s3.invalid_argument.
+    Returns None if there are none. If-Match alone, without a version, does not count: `parse_write_condition` parses
+    that. Raises InvalidArgument s3.invalid_argument.
     """
     modified, size = headers.get(_IF_MODIFIED), headers.get(_IF_SIZE)
     etag = headers.get("if-match")

@@ -16,7 +16,10 @@ from dwd.objects.values import CopySource, Precondition
 
 
 def read_copy_source(headers: Mapping[str, str], *, secure: bool) -> CopySource:
-    """Raises InvalidArgument s3.invalid_argument, objects.invalid_bucket_name, objects.key_too_long."""
+    """Parses the headers that name a copy's source object, its preconditions and its SSE-C key.
+
+    Raises InvalidArgument s3.invalid_argument, objects.invalid_bucket_name, objects.key_too_long.
+    """
     raw, has_version, version = headers.get("x-amz-copy-source", "").partition("?versionId=")
     version = decode(version.partition("&")[0])
     if has_version and not version:
@@ -46,15 +49,15 @@ def read_copy_source(headers: Mapping[str, str], *, secure: bool) -> CopySource:
 
 def replaces_metadata(headers: Mapping[str, str]) -> bool:
     """Whether the copy takes its metadata from the request. Raises InvalidArgument s3.invalid_argument."""
-    return _replaces(headers, "x-amz-metadata-directive", "Unknown metadata directive.")
+    return _is_replace_directive(headers, "x-amz-metadata-directive", "Unknown metadata directive.")
 
 
 def replaces_tags(headers: Mapping[str, str]) -> bool:
     """Whether the copy takes its tags from the request. Raises InvalidArgument s3.invalid_argument."""
-    return _replaces(headers, "x-amz-tagging-directive", "Unknown tagging directive.")
+    return _is_replace_directive(headers, "x-amz-tagging-directive", "Unknown tagging directive.")
 
 
-def _replaces(headers: Mapping[str, str], name: str, message: str) -> bool:
+def _is_replace_directive(headers: Mapping[str, str], name: str, message: str) -> bool:
     directive = headers.get(name, "COPY").upper()
     if directive not in {"COPY", "REPLACE"}:
         raise InvalidArgument("s3.invalid_argument", message, argument_name=name)

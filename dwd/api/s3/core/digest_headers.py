@@ -26,12 +26,14 @@ class BodyDigests:
     digest: bytes | None = None
     """The declared checksum. None if it arrives in a trailer, or if the request only asks to have it computed."""
     trailer: str = ""
-    """The trailer the digest comes in; empty when it does not."""
+    """The name of the trailer that carries the checksum, or "" if no trailer does."""
 
 
 def read_digests(headers: Mapping[str, str], *, own_checksum: bool = True) -> BodyDigests:
-    """Reads only Content-MD5 if `own_checksum` is false, which means that x-amz-checksum-* does not cover the body.
-    Raises InvalidArgument s3.invalid_digest, s3.invalid_request.
+    """Parses the Content-MD5 and checksum headers of a request.
+
+    `own_checksum=False` means that x-amz-checksum-* does not cover the body, so only Content-MD5 is read. Raises
+    InvalidArgument s3.invalid_digest, s3.invalid_request.
     """
     md5: bytes | None = None
     text = headers.get("content-md5")

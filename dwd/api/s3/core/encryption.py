@@ -67,7 +67,10 @@ def wanted_encryption(headers: Mapping[str, str], *, secure: bool) -> Encryption
 
 
 def wanted_kms_options(headers: Mapping[str, str]) -> KmsOptions | None:
-    """Returns None if the request names no option. Raises InvalidArgument s3.invalid_argument."""
+    """Parses the SSE-KMS encryption context and bucket key headers. Returns None if both are absent.
+
+    Raises InvalidArgument s3.invalid_argument.
+    """
     if _CONTEXT not in headers and _BUCKET_KEY not in headers:
         return None
     context, flag = headers.get(_CONTEXT, ""), headers.get(_BUCKET_KEY)

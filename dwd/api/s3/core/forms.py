@@ -88,7 +88,7 @@ class FormReader:
                 if self._bytes_read > FIELDS_BYTES_MAX:
                     raise _too_large_error()
                 return b""
-        return self._take_file()
+        return self._pop_file_content()
 
     def missing_file(self) -> InvalidArgument:
         """Returns the error for a body that has ended before its file began."""
@@ -134,7 +134,10 @@ class FormReader:
             self._searched = 0
 
     def _find(self, what: bytes, start: int) -> int:
-        """Returns the first match's offset from `start`, or -1. After a miss, searched bytes are skipped."""
+        """Returns the buffer offset of the first match at or after `start`, or -1.
+
+        After a miss, the next call skips the bytes that were already searched.
+        """
         offset = self._buffer.find(what, max(start, self._searched))
         self._searched = 0 if offset >= 0 else max(0, len(self._buffer) - len(what) + 1)
         return offset
@@ -150,7 +153,7 @@ class FormReader:
                 head[name.strip()] = value.strip()
         return head
 
-    def _take_file(self) -> bytes:
+    def _pop_file_content(self) -> bytes:
         end = self._buffer.find(self._delimiter)
         if end >= 0:
             self.ended = True
@@ -162,7 +165,7 @@ class FormReader:
 
 
 def _expand_filename(fields: dict[str, str], filename: str) -> dict[str, str]:
-    """Puts the file's name into the fields. Raises InvalidArgument s3.form_too_large."""
+    """Replaces ${filename} in each field with the file's name. Raises InvalidArgument s3.form_too_large."""
     if sum(value.count(FILENAME) for value in fields.values()) * len(filename) > FIELDS_BYTES_MAX:
         raise _too_large_error()
     escaped = {"tagging": escape(filename), **dict.fromkeys(_URL_FIELDS, quote(filename, errors="replace"))}
@@ -174,7 +177,7 @@ def _too_large_error() -> InvalidArgument:
 
 
 def _read_parameter(head: Message, header: str, name: str) -> str:
-    """Returns a parameter of a header, or nothing. Raises InvalidArgument s3.malformed_form."""
+    """Returns a parameter of a header, or "" if it is absent. Raises InvalidArgument s3.malformed_form."""
     if head.get(header, "").count(";") > SEMICOLONS_MAX:
         raise _malformed_error()
     try:

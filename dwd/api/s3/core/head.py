@@ -22,7 +22,7 @@ _UTF8_HEADER_PREFIXES = ("x-amz-", "if-")
 
 @fast_dataclass
 class RequestHead:
-    """A parsed head. `bucket` and `key` are empty where the target names none; nothing is validated yet."""
+    """A parsed request line and headers, not yet validated. `bucket` and `key` are empty if the URL names none."""
 
     method: str
     raw_path: str
@@ -34,9 +34,9 @@ class RequestHead:
     query: Mapping[str, str]
     """The query parameters by name. The first of a repeated name wins."""
     headers: Mapping[str, str]
-    """Lower-case names; values of a repeated header joined by commas, as signatures want them."""
+    """The headers by lowercase name. A repeated header's values are joined by commas, as signing requires."""
     sent_headers: Mapping[str, str] | None = None
-    """The headers as they came, if `headers` also holds those of the query."""
+    """The headers that the client sent. Set only if x-amz-* query parameters were merged into `headers`."""
     sent_key: str = ""
     """The key as the client wrote it, if that differs from `key`."""
 

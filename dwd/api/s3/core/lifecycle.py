@@ -46,7 +46,10 @@ _KNOWN = _ACTIONS | {"ID", "Status", "Prefix", "Filter"}
 
 
 def read_lifecycle(data: bytes) -> Work[tuple[Rule, ...]]:
-    """Raises InvalidArgument s3.malformed_xml, s3.invalid_argument, s3.invalid_request."""
+    """Parses and validates a LifecycleConfiguration.
+
+    Raises InvalidArgument s3.malformed_xml, s3.invalid_argument, s3.invalid_request.
+    """
     tree = yield from parse_document(data, "LifecycleConfiguration")
     rules: list[Rule] = []
     for child in tree.children:

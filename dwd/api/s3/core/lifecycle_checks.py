@@ -31,7 +31,10 @@ def _request_error(message: str) -> InvalidArgument:
 
 
 def check_rule(rule: Rule) -> None:
-    """Raises InvalidArgument s3.invalid_argument, s3.invalid_request, s3.malformed_xml."""
+    """Validates one lifecycle rule's ID, filter and actions.
+
+    Raises InvalidArgument s3.invalid_argument, s3.invalid_request, s3.malformed_xml.
+    """
     if len(rule.id) > ID_CHARACTERS_MAX:
         raise argument_error("ID", f"ID length should not exceed allowed limit of {ID_CHARACTERS_MAX}")
     _check_filter(rule.filter)
@@ -51,7 +54,10 @@ def check_rule(rule: Rule) -> None:
 
 
 def check_rules(rules: Sequence[Rule]) -> Work[None]:
-    """Raises InvalidArgument s3.malformed_xml, s3.invalid_argument, s3.invalid_request."""
+    """Validates the rules as a set: their number, their IDs, and their use of the legacy top-level Prefix.
+
+    Raises InvalidArgument s3.malformed_xml, s3.invalid_argument, s3.invalid_request.
+    """
     if not rules:
         raise malformed_xml("a LifecycleConfiguration requires at least one Rule")
     if len(rules) > RULES_MAX:

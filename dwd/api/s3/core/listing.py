@@ -1,4 +1,4 @@
-"""Parses the queries of listings of objects (v1 and v2) and of buckets, and writes their pages.
+"""Parses ListObjects, ListObjectsV2 and ListBuckets queries, and renders the responses.
 
 Source: AWS ListObjects, ListObjectsV2. With encoding-type=url every name is percent-encoded but for its slashes.
 Source: AWS ListBuckets. Bucket regions are included only if the request specifies a page, a prefix or a region.
@@ -46,7 +46,7 @@ class BucketsQuery:
 
 
 def read_list_query(bucket: str, query: Mapping[str, str], *, version: int) -> ListQuery:
-    """Raises InvalidArgument s3.invalid_argument."""
+    """Parses a ListObjects query of API `version` 1 or 2. Raises InvalidArgument s3.invalid_argument."""
     token = query.get("continuation-token") if version == 2 else None
     marker = query.get("marker", "") if version == 1 else ""
     start_after = query.get("start-after", "") if version == 2 else ""
@@ -78,7 +78,7 @@ def list_document(
 ) -> Work[bytes]:
     """Renders a ListBucketResult. `user` owns the bucket. `restores` adds the RestoreStatus of archives.
 
-    `metadata` holds further elements, by key and version.
+    `metadata` maps an object's key and version to extra XML for its entry.
     """
     request = query.wanted
     escape_name = choose_name_escaper(url_encoded=query.url_encoded)
@@ -121,7 +121,7 @@ def render_common_prefixes(found: tuple[str, ...], text: Callable[[str], str]) -
 
 
 def read_buckets_query(query: Mapping[str, str], region: str) -> BucketsQuery:
-    """Raises InvalidArgument s3.invalid_argument."""
+    """Parses a ListBuckets query. Raises InvalidArgument s3.invalid_argument."""
     token = query.get("continuation-token", "")
     filters = {"max-buckets", "continuation-token", "prefix", "bucket-region"} & query.keys()
     return BucketsQuery(

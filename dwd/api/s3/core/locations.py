@@ -20,7 +20,10 @@ _DOTS = frozenset({".", ".."})
 
 
 def object_url(headers: Mapping[str, str], bucket: str, key: str, *, domains: tuple[str, ...], tls: bool) -> str:
-    """Returns the object's URL at the address that the client used; only the path where the request names no host."""
+    """Returns the object's URL at the address that the client used.
+
+    Returns only the path if the request names no valid host.
+    """
     host = headers.get("host", "")
     path = object_path("" if bucket_of_host(host, domains) else bucket, key)
     scheme = _read_forwarded(headers, "proto").lower()
@@ -53,7 +56,7 @@ def redirect_url(target: str, parameters: Mapping[str, str]) -> str:
 
 
 def _read_forwarded(headers: Mapping[str, str], name: str) -> str:
-    """Returns what the proxy nearest to the client reports, or nothing."""
+    """Returns a Forwarded or X-Forwarded-* value from the proxy nearest to the client, or "" if there is none."""
     for pair in headers.get("forwarded", "").partition(",")[0].split(";"):
         parameter, _, value = pair.strip().partition("=")
         if parameter.lower() == name:

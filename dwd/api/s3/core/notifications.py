@@ -1,4 +1,4 @@
-"""Notification rules as S3 documents. Source: AWS PutBucketNotificationConfiguration."""
+"""Parses and renders the XML of notification rules. Source: AWS PutBucketNotificationConfiguration."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ WEBHOOK = "arn:dwd:webhook:::"
 _TARGET = re.compile(rf"{WEBHOOK}[a-zA-Z0-9._-]{{1,63}}(/[!-~]{{0,400}})?")
 _MINIO_TARGET = re.compile(r"arn:minio:sqs:[^:]*:([^:]+):webhook")
 _MINIO_ID = "minio-rule"
-"""Begins the generated ID of a rule with MinIO's ARN. That ARN is also returned, because mc finds rules by it."""
+"""The prefix of the ID generated for a rule whose destination was given as a MinIO ARN.
+
+Responses show such a rule with the MinIO ARN again, because mc finds rules by their ARN.
+"""
 _FORMS = {"TopicConfiguration": "Topic", "QueueConfiguration": "Queue", "CloudFunctionConfiguration": "CloudFunction"}
 
 

@@ -56,7 +56,10 @@ _OFFERED = ENCRYPTION
 
 
 def read_object_headers(headers: Mapping[str, str]) -> ObjectHeaders:
-    """Raises InvalidArgument s3.metadata_too_large, s3.invalid_argument."""
+    """Parses the headers that are stored with an object: content type, system headers and user metadata.
+
+    Raises InvalidArgument s3.metadata_too_large, s3.invalid_argument.
+    """
     system: dict[str, str] = {}
     user: dict[str, str] = {}
     size = 0

@@ -90,7 +90,10 @@ def object_size(headers: Mapping[str, str]) -> int | None:
 
 
 def wants_url_encoding(query: Mapping[str, str]) -> bool:
-    """Raises InvalidArgument s3.invalid_argument for an encoding-type that is not "url"."""
+    """Returns whether a listing asks for URL-encoded keys.
+
+    Raises InvalidArgument s3.invalid_argument for an encoding-type that is not "url".
+    """
     encoding = query.get("encoding-type", "")
     _ENCODING_TYPE.check(encoding)
     return bool(encoding)

@@ -18,7 +18,7 @@ POCKET_BYTES = 16 * KIB
 
 
 class Pieces:
-    """A queue of events; `size` counts payload bytes."""
+    """A queue of payload pieces and chunk ends. `size` counts the queued payload bytes."""
 
     def __init__(self) -> None:
         self.size = 0

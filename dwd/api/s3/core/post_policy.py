@@ -75,8 +75,10 @@ def verify_form(claim: FormClaim, policy: str, *, secret: str) -> None:
 
 
 def check_policy(encoded: str, form: Form, *, bucket: str, now_ms: int) -> SizeRange | None:
-    """Returns the file sizes that the policy allows. Raises InvalidArgument s3.invalid_policy for a malformed policy,
-    and PermissionDenied s3.policy_refuses for a form that it does not allow.
+    """Checks an upload form against its policy. Returns the allowed file sizes, or None if they are unrestricted.
+
+    Raises InvalidArgument s3.invalid_policy for a malformed policy, and PermissionDenied s3.policy_refuses for a form
+    that the policy does not allow.
     """
     policy = _decode(encoded)
     expiration = policy.get("expiration")

@@ -26,9 +26,10 @@ _CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 
 
 def with_query_headers(head: RequestHead) -> RequestHead:
-    """Returns the head with its x-amz-* parameters among its headers.
+    """Returns the request head with its x-amz-* query parameters added to its headers.
 
-    Raises InvalidArgument s3.invalid_argument, and Unauthenticated s3.access_denied if a header contradicts one.
+    Raises InvalidArgument s3.invalid_argument. Raises Unauthenticated s3.access_denied if a header contradicts the
+    parameter of the same name.
     """
     hoisted = query_headers(head)
     if not hoisted:
@@ -42,7 +43,7 @@ def with_query_headers(head: RequestHead) -> RequestHead:
 
 
 def query_headers(head: RequestHead) -> dict[str, str]:
-    """Returns the headers that the query holds. Raises InvalidArgument for one that HTTP would not allow."""
+    """Returns the x-amz-* query parameters as headers. Raises InvalidArgument if any is not a valid HTTP header."""
     pairs = [pair for pair in head.pairs if pair[0] not in _SIGNATURE and pair[0][:6].lower() == "x-amz-"]
     headers: dict[str, str] = {}
     for spelling, text in sorted(pairs):  # their order is not signed, so it must not matter

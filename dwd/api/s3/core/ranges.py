@@ -1,6 +1,6 @@
 """Parses the Range header, and the stricter range of a part copy.
 
-Source: RFC 9110 section 14.2. Like AWS, several ranges, another unit or a malformed one mean the whole object.
+Source: RFC 9110 section 14.2. As on AWS, multiple, non-byte or malformed ranges select the whole object.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The replication configuration of a bucket: each rule names a region, and the objects that it gets.
+"""Parses and renders a bucket's replication configuration. Each rule selects objects to replicate to one region.
 
 Source: AWS PutBucketReplication, GetBucketReplication.
 """

@@ -257,7 +257,10 @@ def route(head: RequestHead) -> Operation:
 
 
 def sub_resource(head: RequestHead) -> str:
-    """Returns the query's sub-resource, or "". An unsupported one takes precedence, followed by uploadId."""
+    """Returns the sub-resource that the query names, or "".
+
+    If the query names several, an unsupported sub-resource takes precedence, followed by uploadId.
+    """
     table = _OBJECT if head.key else _BUCKET if head.bucket else _SERVICE
     resource = ""
     for name, value in head.query.items():
@@ -280,7 +283,10 @@ def sub_resource(head: RequestHead) -> str:
 
 
 def _generate_variants(word: str) -> set[str]:
-    """Returns the word, whole and without each of its letters. Words that differ by one typo share a variant."""
+    """Returns the word and every variant of it with one letter removed.
+
+    Two words that differ by one typo share a variant.
+    """
     return {word, *(word[:index] + word[index + 1 :] for index in range(len(word)))}
 
 
@@ -288,7 +294,7 @@ _VARIANTS = frozenset(variant for word in _WITHOUT_VALUE for variant in _generat
 
 
 def misspelt_subresource(head: RequestHead) -> str:
-    """Returns the first parameter of a PUT or DELETE that looks like a sub-resource but names none, if there is one.
+    """Returns the first parameter of a PUT or DELETE that looks like a misspelled sub-resource, or "".
 
     This keeps `DELETE /b/k?taging` from deleting the object. For a bucket, any word without a value counts, because AWS
     keeps adding settings of buckets.

@@ -49,7 +49,7 @@ class Claim:
     signed_headers: tuple[str, ...]
     signature: str
     payload: str
-    """x-amz-content-sha256: a digest in hex or one of the markers."""
+    """The value of x-amz-content-sha256: a hex digest, or a marker such as UNSIGNED-PAYLOAD."""
     presigned: bool
     service: str = "s3"
 
@@ -66,7 +66,7 @@ def is_signed(head: RequestHead) -> bool:
 def read_claim(head: RequestHead, *, now_seconds: int, region: str | None, sts_payload: str = "") -> Claim:
     """Parses a signed request's credentials and checks their format and times. `region=None` accepts any region.
 
-    A request to STS does not state the hash of its body, so the caller passes that.
+    A request to STS does not state the hash of its body, so the caller passes the hash as `sts_payload`.
 
     Raises Unauthenticated (a stale signature) and InvalidArgument (malformed).
     """
@@ -99,10 +99,10 @@ def verify(head: RequestHead, claim: Claim, key: bytes) -> None:
     """Raises Unauthenticated s3.signature_does_not_match unless `key` made the claim's signature."""
     tail = canonical_tail(head, claim)
     path = encode(decode(head.raw_path), keep="/") if "%" in head.raw_path else encode(head.raw_path, keep="/")
-    if _matches(head.method, path, tail, claim, key):
+    if _signature_matches(head.method, path, tail, claim, key):
         return
     # Some clients leave characters bare that AWS encodes, and sign what they sent.
-    if path != head.raw_path and _matches(head.method, head.raw_path, tail, claim, key):
+    if path != head.raw_path and _signature_matches(head.method, head.raw_path, tail, claim, key):
         return
     raise Unauthenticated(
         "s3.signature_does_not_match",
@@ -131,7 +131,7 @@ def _is_presigned(head: RequestHead) -> bool:
     return "X-Amz-Algorithm" in head.query or "X-Amz-Signature" in head.query
 
 
-def _matches(method: str, path: str, tail: str, claim: Claim, key: bytes) -> bool:
+def _signature_matches(method: str, path: str, tail: str, claim: Claim, key: bytes) -> bool:
     text = string_to_sign(f"{method}\n{path}\n{tail}", stamp=claim.stamp, scope=claim.scope)
     return hmac.compare_digest(signature(key, text), claim.signature)
 

@@ -82,7 +82,10 @@ def upload_checksum(headers: Mapping[str, str]) -> tuple[ChecksumKind | None, bo
 
 
 def claims_composite(headers: Mapping[str, str]) -> bool | None:
-    """Reads x-amz-checksum-type; None where it is absent. Raises InvalidArgument s3.invalid_request."""
+    """Returns whether x-amz-checksum-type is COMPOSITE, or None if the header is absent.
+
+    Raises InvalidArgument s3.invalid_request.
+    """
     checksum_type = headers.get("x-amz-checksum-type", "").upper()
     if checksum_type not in {"", "COMPOSITE", "FULL_OBJECT"}:
         raise InvalidArgument("s3.invalid_request", "Value for x-amz-checksum-type header is invalid.")
@@ -153,7 +156,7 @@ class UploadsQuery:
 
 
 def read_uploads_query(query: Mapping[str, str]) -> UploadsQuery:
-    """Raises InvalidArgument s3.invalid_argument."""
+    """Parses a ListMultipartUploads query. Raises InvalidArgument s3.invalid_argument."""
     key_marker = query.get("key-marker", "")
     return UploadsQuery(
         prefix=query.get("prefix", ""),

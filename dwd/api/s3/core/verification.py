@@ -76,7 +76,7 @@ class Verifier:
             if isinstance(event, ChunkData):
                 self._chunk.update(event.data)
             else:
-                self._end_chunk(event)
+                self._verify_chunk_signature(event)
 
     def finish(self, trailers: Mapping[str, str]) -> None:
         """Runs the final checks at the end of the body. Raises InvalidArgument or Unauthenticated on a mismatch."""
@@ -105,7 +105,7 @@ class Verifier:
         if self._checksum_hasher is not None:
             self._check_checksum(self._checksum_hasher, trailers)
 
-    def _end_chunk(self, event: ChunkEnd) -> None:
+    def _verify_chunk_signature(self, event: ChunkEnd) -> None:
         signing = self._signing
         if signing is None:
             return

@@ -49,7 +49,10 @@ def versioning_document(versioning: Versioning) -> bytes:
 
 
 def read_versioning(data: bytes) -> Work[Versioning]:
-    """Raises InvalidArgument s3.malformed_xml, s3.not_implemented (MFA delete, MinIO's exclusions)."""
+    """Parses a VersioningConfiguration.
+
+    Raises InvalidArgument s3.malformed_xml, or s3.not_implemented for MFA delete and MinIO's exclusions.
+    """
     tree = yield from parse_document(data, "VersioningConfiguration")
     if text_of(tree, "MfaDelete") not in {None, "Disabled"}:
         raise InvalidArgument("s3.not_implemented", "MFA delete is not supported", parameter="MfaDelete")
@@ -74,7 +77,7 @@ class VersionsQuery:
 
 
 def read_versions_query(bucket: str, query: Mapping[str, str]) -> VersionsQuery:
-    """Raises InvalidArgument s3.invalid_argument."""
+    """Parses a ListObjectVersions query. Raises InvalidArgument s3.invalid_argument."""
     after_key, after_version = query.get("key-marker", ""), query.get("version-id-marker", "")
     if after_version and not after_key:
         raise InvalidArgument(
@@ -105,7 +108,7 @@ def versions_document(
 ) -> Work[bytes]:
     """Renders a ListVersionsResult. `user` owns the bucket. `restores` adds the RestoreStatus of archives.
 
-    `metadata` holds further elements, by key and version.
+    `metadata` maps an object's key and version to extra XML for its entry.
     """
     request = query.wanted
     escape_name = choose_name_escaper(url_encoded=query.url_encoded)

@@ -38,13 +38,17 @@ def answer_endpoint(target: str, health: Health) -> Reply:
     """Answers a probe or rejects an admin call. Probes get no details, because the S3 port may be public."""
     head = parse_head("GET", target, {})
     if head.raw_path not in _PROBES:
-        return _refuse("This server is dwd, which does not have MinIO's admin API. Use dwctl; see `dwctl --help`")
+        return _not_implemented_reply(
+            "This server is dwd, which does not have MinIO's admin API. Use dwctl; see `dwctl --help`"
+        )
     if head.query.get("maintenance") == "true":
-        return _refuse("The maintenance probe is not supported. Check `dwctl cluster status` before you stop a node")
+        return _not_implemented_reply(
+            "The maintenance probe is not supported. Check `dwctl cluster status` before you stop a node"
+        )
     report = health.live() if head.raw_path == _LIVE else health.check_readiness()
     return Reply(status=200 if report.passed else 503)
 
 
-def _refuse(message: str) -> Reply:
+def _not_implemented_reply(message: str) -> Reply:
     body = json.dumps({"Code": "NotImplemented", "Message": message}).encode()
     return Reply(status=501, headers={"Content-Type": "application/json"}, body=body)

@@ -30,7 +30,7 @@ def resolve_key(objects: Objects, bucket: str, key: str) -> str:
 
 
 def resolve_target(objects: Objects, target: RequestHead) -> RequestHead:
-    """Returns the request with its key resolved."""
+    """Returns the request with its key normalized by `resolve_key`."""
     if not target.key.startswith("/"):
         return target
     key = resolve_key(objects, target.bucket, target.key)
@@ -46,7 +46,8 @@ async def resolve_source(exchange: Exchange, source: CopySource) -> CopySource:
 
 
 async def require_unambiguous(exchange: Exchange, bucket: str, sent_key: str, version: str = "") -> None:
-    """Refuses a request for /a if that object exists, because it would read, overwrite or delete `a` instead.
+    """Refuses a request for a key such as "/a" if an object is stored under exactly that key. With the slash removed,
+    the request would read, overwrite or delete the object "a" instead.
 
     REST, imports and other regions can store such keys. Only callers who may read the object learn the reason.
     """
