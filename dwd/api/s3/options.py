@@ -23,7 +23,7 @@ class GatewayOptions:
     any_region: bool = False
     """Whether signatures may name another region."""
     domains: tuple[str, ...] = ()
-    """Lower-case domains under which bucket names are host names; none means path-style only."""
+    """Lowercase domains for virtual-hosted-style requests. If empty, only path-style requests are served."""
     website_domain: str = ""
     """The domain under which bucket names are the host names of websites."""
     proxies: TrustedProxies | None = None
@@ -37,7 +37,7 @@ class GatewayOptions:
     place_seconds: float = 5.0
     """How long a request may queue for admission."""
     rate: Rate | None = None
-    """Limits each user, and each address that sends unsigned requests."""
+    """The request rate limit for each user, and for each address that sends unsigned requests."""
     operation_seconds: float = 30.0
     """The timeout for an operation's metadata work, and for each step of a transfer."""
     transfer_bytes_per_second_min: int = 128 * KIB
@@ -60,7 +60,7 @@ class GatewayOptions:
     signature_v2: bool = True
     """Whether presigned URLs and upload forms may be signed with the old version 2."""
     bucket_log_seconds: float = 60.0
-    """How long lines of a bucket's access log are gathered for one object."""
+    """How long a bucket's access log lines are buffered before they are written as one log object."""
     backlog: int = 4_096
     access_log: bool = False
     """Whether to log every request, at about 0.1 ms of CPU each. 5xx responses are logged even when this is off."""

@@ -14,11 +14,14 @@ from dwd.base.errors import Busy
 from dwd.runtime.budget import ByteBudget, Lease
 
 REQUESTS_MAX = 16
-"""Up to this many concurrent requests never queue. Further requests queue for another REQUESTS_MAX slots."""
+"""During overload, this many concurrent requests run without queueing.
+
+Further requests wait for a slot in a second pool of the same size.
+"""
 OF_ONE_METHOD_MAX = 12
 """The slot limit per method, so that large uploads leave room for reads and probes."""
 WAIT_SECONDS = 20.0
-"""After this a request goes ahead anyway, since long requests may hold all slots."""
+"""The longest wait for a slot. A request then proceeds anyway, since long requests may hold all slots."""
 LASTS_SECONDS = 30.0
 """How long requests queue after the last sign of overload."""
 

@@ -32,13 +32,16 @@ from dwd.runtime.files import Buffer
 
 _SERVER = "dwd"
 GATHERED_BYTES_MAX = MIB
-"""Larger spans are written piece by piece: TLS may copy all that it is given, however slowly the client reads."""
+"""The most bytes that are combined into one write. Larger lists of buffers are written one buffer at a time.
+
+TLS may copy all data that it is given, however slowly the client reads.
+"""
 PACED_TLS_BYTES = 32 * KIB
 """A slow client's bytes are encrypted in pieces of this size, which leaves most of its TLS buffer untouched."""
 FLUSHED_FROM_BYTES = 16 * KIB
 """Smaller replies fit in the socket buffer and need no flush."""
 MEASURE_SECONDS = 0.25
-"""After a download has waited this long, its client's speed is measured for as long again."""
+"""How long a download waits for its client before measuring the client's speed, and how long it measures."""
 
 
 async def send(
@@ -89,7 +92,10 @@ async def send(
 async def _write_part(
     request: web.BaseRequest, writer: ResponseWriter, span: list[Buffer], record: AccessRecord, idle_seconds: float
 ) -> None:
-    """Writes part of a stream. For a paced download, it returns only when the socket has room for the next part."""
+    """Writes part of a stream.
+
+    If the download is paced to a slow client, returns only when the socket has room for the next part.
+    """
     pace = current_pace()
     if pace is None:
         await _write_span(request, writer, span, record, idle_seconds)
@@ -107,7 +113,10 @@ async def _write_part(
 async def _write_span(
     request: web.BaseRequest, writer: ResponseWriter, span: list[Buffer], record: AccessRecord, idle_seconds: float
 ) -> None:
-    """Writes the pieces and empties their list. Waits, and needs a timer, only when the connection is full."""
+    """Writes the buffers in `span` and empties that list.
+
+    Waits for the client, and starts an idle timer, only if the connection's write buffer is full.
+    """
     detach_views(span)  # a slow client must not keep the fragments that arrived together with its own
     count = len(span) if sum(map(len, span)) <= GATHERED_BYTES_MAX else 1
     if (pace := current_pace()) is not None and pace.span_bytes and request.secure:
@@ -160,7 +169,10 @@ def _require_socket(request: web.BaseRequest) -> socket.socket:
 
 
 class _SpeedCheck:
-    """Marks a download as slow in the middle of a wait, which may last minutes. The waiter cancels `timer`."""
+    """Measures a client's speed while a download waits for it, and marks the download as slow if needed.
+
+    Such a wait may last minutes. The code that waits must cancel `timer` afterward.
+    """
 
     def __init__(self, taken: Callable[[], int], pace: DownloadPace) -> None:
         self._taken, self._pace = taken, pace

@@ -1,4 +1,4 @@
-"""Admits the requests of one listener by the work that they cause and the memory that they hold.
+"""Limits a listener's concurrent requests, according to the work that they cause and the memory that they hold.
 
 An active request holds a concurrency slot (`place`). Uploads over SMALL_BYTES and copies have slots of their own, so
 small requests never queue behind them. A request gives up its slot for good once its client has proved slow, or its
@@ -31,13 +31,19 @@ from dwd.runtime.budget import ByteBudget, Lease
 
 SMALL_BYTES = 256 * KIB
 SLOW_SECONDS = 0.05
-"""A client is slow once its request has waited this long for it in total."""
+"""A client counts as slow once the server has waited this long for it, in total, during one request."""
 RANK_SECONDS = 1.0
 """While a limit is reached, the slow clients are measured this often. Otherwise they are not measured."""
 FULL_QUEUE_SECONDS = 1.0
-"""The longest wait for a slot at the transfer limit, when many requests would wait only to be refused."""
+"""The longest wait for a slot while the transfer limit is reached.
+
+It is short because many of the waiting requests would be refused anyway.
+"""
 CROWDED_SHARE = 0.8
-"""Above this share of busy connections, new downloads are refused. The rest serve small requests and errors."""
+"""When more than this fraction of the connection limit is busy, new downloads are refused.
+
+The remaining connections serve small requests and errors.
+"""
 _DOWNLOAD_LINES = frozenset({"GET", "get_blob"})
 
 
@@ -121,7 +127,7 @@ class RequestLimiter:
             if ticket.request.transport is None:  # the client gave up, and may have sent something newer since
                 return False
         self.admitted[ticket.record.request_id] = ticket
-        ticket.transfer.on_wait = lambda: self._watch(ticket)
+        ticket.transfer.on_wait = lambda: self._watch_for_slow_client(ticket)
         return True
 
     async def admit_download(self, record: AccessRecord, reply: Reply) -> bool:
@@ -150,7 +156,10 @@ class RequestLimiter:
             self._stalled.pop(ticket, None)
 
     def shed_slowest(self, address: str = "", *, only_transfers: bool = False) -> bool:
-        """Closes the slowest request below the minimum rate, of `address` if given. Returns whether there was one."""
+        """Disconnects the slowest client that is below the minimum rate. Returns whether a client was disconnected.
+
+        If `address` is given, only clients at that address are considered.
+        """
         self._rank_slow_clients()
         for ticket in self._stalled:
             protocol = ticket.request.protocol
@@ -168,7 +177,7 @@ class RequestLimiter:
         self.transfers += count
         return True
 
-    def _watch(self, ticket: Ticket) -> None:
+    def _watch_for_slow_client(self, ticket: Ticket) -> None:
         self._watched.add(ticket)
         if self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(SLOW_SECONDS, self._release_slow_clients)
@@ -177,7 +186,7 @@ class RequestLimiter:
         watched, self._watched, self._timer = self._watched, set(), None
         for ticket in watched:
             if ticket.transfer.waited_seconds < SLOW_SECONDS:
-                self._watch(ticket)
+                self._watch_for_slow_client(ticket)
             else:
                 ticket.release_slot()
                 self._slow[ticket] = RateCredit(ticket.count_moved_bytes())

@@ -72,7 +72,7 @@ LAST_LOGS_SECONDS = 2.0
 _NO_REPLY = Reply()
 
 _check_bucket_name = lru_cache(maxsize=1_024)(BUCKET_NAME.check)
-"""Remembers the names that passed: most requests name the same few buckets."""
+"""Validates a bucket name. Valid names are cached, because most requests name the same few buckets."""
 
 
 class S3Server:
@@ -189,7 +189,7 @@ class S3Server:
         ticket = Ticket(request, record)
         try:
             if not await self.requests.admit(ticket, headers, record.method):
-                reply = self._refuse(_shed(record), request.raw_path, record)
+                reply = self._build_refusal(_record_shed(record), request.raw_path, record)
             elif self.queue.applies(self.requests.slots_in_use) and self.admission() is Admission.OPEN:
                 reply = await self._queue_and_reply(ticket, headers, body)
             else:
@@ -220,7 +220,7 @@ class S3Server:
         request, record = ticket.request, ticket.record
         async with self.queue.hold_slot("large" if ticket.transfers else request.method) as ticket.turn:
             if request.transport is None:  # the client gave up, and may have sent something newer since
-                return self._refuse(_shed(record), request.raw_path, record)
+                return self._build_refusal(_record_shed(record), request.raw_path, record)
             return await self._build_reply(request, headers, body, record)
 
     async def _build_reply(
@@ -228,13 +228,13 @@ class S3Server:
     ) -> Reply:
         try:
             self._require_in_service(request, headers)
-            _check_size(request, self._options)
+            _check_header_size(request, self._options)
             return await self._route_request(request.raw_path, headers, body, record)
         except DwError as error:
-            return self._refuse(error, request.raw_path, record)
+            return self._build_refusal(error, request.raw_path, record)
         except Exception as error:  # noqa: BLE001  # whatever it is, this client gets an answer and others go on
             telemetry.failed(record.request_id, error)
-            return self._refuse(DwError("gateway.failed", "internal error"), request.raw_path, record)
+            return self._build_refusal(DwError("gateway.failed", "internal error"), request.raw_path, record)
 
     def _require_in_service(self, request: web.BaseRequest, headers: dict[str, str]) -> None:
         is_closed = self.admission() is Admission.CLOSED
@@ -242,11 +242,14 @@ class S3Server:
             raise Unavailable("s3.failed_over", "This node is out of service. Please try another one.")
 
     async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
-        """Executes a request forwarded by a worker process or another region, which then sends and logs the reply."""
+        """Executes a request that a worker process or another region forwarded.
+
+        The forwarding side sends the reply to the client and logs it.
+        """
         try:
             return await self._route_request(target, headers, body, record)
         except DwError as error:
-            return self._refuse(error, target, record)
+            return self._build_refusal(error, target, record)
 
     async def _route_request(
         self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord
@@ -335,9 +338,12 @@ class S3Server:
         return await self._admit_reply(reply, record) if record.method == "GET" else reply
 
     async def _admit_reply(self, reply: Reply, record: AccessRecord) -> Reply:
-        """Raises Busy if there is no room for a download. The middleware then does not record the object as read."""
+        """Counts a large GET reply against the transfer limit, and returns the reply.
+
+        Raises Busy if there is no room for the download. The middleware then does not record the object as read.
+        """
         if record.method == "GET" and not await self.requests.admit_download(record, reply):
-            raise _shed(record)
+            raise _record_shed(record)
         return reply
 
     async def keep_rate(self, caller: str) -> None:
@@ -348,7 +354,7 @@ class S3Server:
             telemetry.count_rate_limited()
             raise error
 
-    def _refuse(self, error: DwError, target: str, record: AccessRecord) -> Reply:
+    def _build_refusal(self, error: DwError, target: str, record: AccessRecord) -> Reply:
         self._refusals.note(error, caller=record.caller, request=record.request_id)
         return error_reply(error, target, record)
 
@@ -356,7 +362,7 @@ class S3Server:
         """Returns the error response for invalid HTTP or oversized headers."""
         error = InvalidArgument("s3.bad_http", "The request is not valid HTTP, or its headers are too large.")
         record = AccessRecord(request_id=self._generate_id(), method="")
-        reply = self._refuse(error, "", record)
+        reply = self._build_refusal(error, "", record)
         response = web.Response(
             status=reply.status,
             body=bytes(reply.body),
@@ -372,14 +378,14 @@ class S3Server:
         return f"{self._id_prefix}{self._served:010X}"
 
 
-def _shed(record: AccessRecord) -> Busy:
+def _record_shed(record: AccessRecord) -> Busy:
     """Counts a request that the node has no room for, and returns its error."""
     telemetry.count_shed()
     record.is_shed = True
     return Busy("s3.slow_down", "Please reduce your request rate.")
 
 
-def _check_size(request: web.BaseRequest, options: GatewayOptions) -> None:
+def _check_header_size(request: web.BaseRequest, options: GatewayOptions) -> None:
     size = len(b"".join(chain.from_iterable(request.raw_headers)))
     if size > options.header_bytes_max:
         raise InvalidArgument(

@@ -40,11 +40,11 @@ class SocketBody:
 
     @property
     def ready(self) -> bool:
-        """See BodySource."""
+        """Whether `read` is certain to return without waiting."""
         return self._payload.total_bytes > self.received or self._payload.is_eof()
 
     async def read(self) -> bytes:
-        """See BodySource."""
+        """Returns the next available bytes, or b"" at the end. Raises as `BodySource.read` specifies."""
         if self._expects_continue:
             self._expects_continue = False
             if self._request.transport is not None:
@@ -83,7 +83,10 @@ class SocketBody:
         return data if len(data) >= UNJOINED_BYTES_MIN else data + self._payload.read_nowait()
 
     def _time_out(self) -> None:
-        """Fails the waiting read. A body waits for every piece, and `asyncio.timeout` would cost far more."""
+        """Makes the pending read fail with TimeoutError.
+
+        A plain timer calls this. Every piece of a body needs a timeout, and `asyncio.timeout` would cost far more.
+        """
         self._payload.set_exception(TimeoutError())
 
     @cached_property

@@ -80,7 +80,10 @@ These refusals save disk space, and anyone can cause them. Logging each would us
 """
 _LOG = structlog.get_logger("dwd.gateway")
 ANSWERS = frozenset({404, 409, 412, 416})
-"""These statuses answer a valid request. Every other 4xx says that the request was not valid, and so does 501."""
+"""The 4xx statuses that correctly answer a valid request, and so count as successes for the SLOs.
+
+Every other 4xx, and 501, means that the request was invalid.
+"""
 NOT_OFFERED = 501
 
 Classes = Mapping[str, RequestClass]

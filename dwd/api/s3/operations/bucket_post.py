@@ -88,10 +88,10 @@ class FormFile:
                 max_size_allowed=self.allowed.most,
             )
         if not piece:
-            await self._end(self.allowed)
+            await self._finish_file(self.allowed)
         return piece
 
-    async def _end(self, allowed: SizeRange | None) -> None:
+    async def _finish_file(self, allowed: SizeRange | None) -> None:
         if allowed is not None and self._bytes_read < allowed.least:
             raise InvalidArgument(
                 "objects.part_too_small",

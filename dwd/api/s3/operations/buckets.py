@@ -108,7 +108,10 @@ async def _require_same_access(exchange: Exchange, requested: AclSpec | None) ->
 
 
 def _read_configuration(data: bytes) -> Work[tuple[str, bytes]]:
-    """Returns the region and the encoded tags; either may be empty. Raises InvalidArgument."""
+    """Parses a CreateBucketConfiguration into its region and encoded tags. Either may be empty.
+
+    Raises InvalidArgument.
+    """
     if not data.strip():
         return "", b""
     tree = yield from parse_document(data, "CreateBucketConfiguration")

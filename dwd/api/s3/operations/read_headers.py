@@ -1,4 +1,4 @@
-"""Parses the selection and builds the response headers for a GET or HEAD of an object.
+"""Parses which version, range or part a GET or HEAD asks for, and builds the response headers.
 
 Source: AWS GetObject, HeadObject.
 """

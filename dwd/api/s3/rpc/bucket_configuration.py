@@ -1,4 +1,4 @@
-"""The BucketConfiguration service, which takes S3's documents through the admin API."""
+"""The admin API's BucketConfiguration service, which reads and sets S3's bucket configuration documents."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
         return pb.CheckDocumentReply(unchanged=stored == proposed)
 
     async def _read_if_unchanged(self, request: pb.BucketDocumentRequest) -> bytes:
-        """Returns the stored document, which must be the one that the client has seen. Raises Conflict."""
+        """Returns the stored document. Raises Conflict if it has changed since the client read it."""
         if request.kind not in {LIFECYCLE, CORS, TAGGING}:
             raise InvalidArgument("bucket.kind", "seen_sha256 applies only to rules and tags", hint="omit it")
         stored = await self._objects.document(self._caller, request.bucket, request.kind, deadline=self._deadline())

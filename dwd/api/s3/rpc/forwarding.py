@@ -26,9 +26,12 @@ FORWARD = "Forward"
 UPLOAD_ID = "uploadId"
 PIECE_BYTES = 256 * KIB
 STALL_SECONDS = 120.0
-"""The timeout for one message that does not depend on the client."""
+"""The timeout for sending or receiving one message between regions, when no wait for the client is involved."""
 BODY_SILENCE_SECONDS = 3_600.0 + STALL_SECONDS
-"""Exceeds any `client_idle_seconds`. The node that the client talks to enforces its own, and then ends the stream."""
+"""The timeout for the next piece of a forwarded body. It exceeds any `client_idle_seconds`.
+
+The node that the client is connected to enforces its own idle timeout, and then ends the stream.
+"""
 ANSWER_SECONDS = 900.0
 """The timeout for the reply. Copying a part of 5 GiB takes minutes."""
 
@@ -44,10 +47,11 @@ class Forwarding:
     def __init__(self, links: GrpcLinks, federation: Callable[[], Federation | None]) -> None:
         self._links, self._federation = links, federation
         self.carry_out: CarryOut | None = None
-        """`S3Server.carry_out`, once there is a server."""
-        links.serve_stream(FORWARD, self._answer)
+        """Executes a forwarded request. It is set to `S3Server.carry_out` once the S3 server exists."""
+        links.serve_stream(FORWARD, self._serve_forwarded)
 
     def home_of(self, head: RequestHead) -> Region | None:
+        """Returns the other region that must handle this multipart upload request, or None to handle it locally."""
         return find_upload_region(head.query[UPLOAD_ID], self._federation()) if UPLOAD_ID in head.query else None
 
     async def forward(self, home: Region, head: RequestHead, body: BodySource, record: AccessRecord) -> Reply:
@@ -70,7 +74,7 @@ class Forwarding:
         record.error, record.s3_error = reply.error, reply.s3_error
         return Reply(status=reply.status, headers=_unpack_headers(reply.headers), body=reply.body)
 
-    async def _answer(self, sender: Region, stream: Carrier[bytes]) -> None:
+    async def _serve_forwarded(self, sender: Region, stream: Carrier[bytes]) -> None:
         if sender.witness:
             raise PermissionDenied("federation.witness", "a witness region does not serve objects")
         if self.carry_out is None:

@@ -28,7 +28,7 @@ _PARAMETERS = {
 }
 """The supported parameters by action. Others are rejected, because most of them are meant to restrict the session."""
 _NO_ROLE = "arn:xxx:xxx:xxx:xxxx"
-"""MinIO's manual has clients send this where an SDK insists on a role."""
+"""A placeholder that means no role. MinIO's manual tells clients to send it if their SDK requires a role ARN."""
 _NAME = re.compile(r"[\w+=,.@-]{2,64}", re.ASCII)
 _NAMESPACE = "https://sts.amazonaws.com/doc/2011-06-15/"
 _ERRORS = {
@@ -69,7 +69,7 @@ def read_parameters(head: RequestHead, body: bytes) -> Mapping[str, str]:
 
 
 def session_request(parameters: Mapping[str, str]) -> SessionRequest:
-    """Raises InvalidArgument sts.validation."""
+    """Parses the requested session's role, name, duration and policy. Raises InvalidArgument sts.validation."""
     name, seconds, arn = (parameters.get(key, "") for key in ("RoleSessionName", "DurationSeconds", "RoleArn"))
     if name and not _NAME.fullmatch(name):
         raise _validation_error("RoleSessionName must have 2 to 64 letters, digits or characters of _+=,.@-")

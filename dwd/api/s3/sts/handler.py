@@ -1,4 +1,7 @@
-"""Answers STS requests. They are authenticated here, because the signature covers the body, and some are unsigned."""
+"""Answers STS requests.
+
+This handler authenticates them itself, because the signature covers the body and some actions are unsigned.
+"""
 
 from __future__ import annotations
 

@@ -30,7 +30,7 @@ _FORMS = {
 }
 _REDIRECT = ("HostName", "HttpRedirectCode", "Protocol", "ReplaceKeyPrefixWith", "ReplaceKeyWith")
 Fields = dict[str, str]
-"""The children of an element, under the names that S3 gives them."""
+"""Maps the names of an XML element's children to their text."""
 
 
 @frozen
@@ -47,7 +47,10 @@ class RoutingRule:
         return key.startswith(self.prefix) and int(self.condition.get("HttpErrorCodeReturnedEquals", 0)) == status
 
     def target(self, key: str) -> str:
-        """Returns the URL after the host's slash. The owner's text is URL syntax, and the visitor's key is data."""
+        """Returns the part of the redirect URL after the host and its slash.
+
+        The rule's replacement text keeps its URL syntax, such as "?" and "#". The requested key is percent-encoded.
+        """
         if "ReplaceKeyWith" in self.redirect:
             return _escape_url(self.redirect["ReplaceKeyWith"])
         if "ReplaceKeyPrefixWith" in self.redirect:
@@ -66,7 +69,7 @@ class Website:
 
 
 def read_website(data: bytes) -> Work[Website]:
-    """Raises InvalidArgument s3.malformed_xml, s3.invalid_argument."""
+    """Parses a WebsiteConfiguration. Raises InvalidArgument s3.malformed_xml, s3.invalid_argument."""
     tree = yield from parse_document(data, "WebsiteConfiguration")
     _require_known(tree, ("ErrorDocument", "IndexDocument", "RedirectAllRequestsTo", "RoutingRules"))
     rules = [rule for group in children(tree, "RoutingRules") for rule in children(group, "RoutingRule")]
@@ -89,18 +92,20 @@ def read_website(data: bytes) -> Work[Website]:
 
 @lru_cache(maxsize=1_024)
 def decode_website(stored: bytes) -> Website:
-    """Raises Corrupt."""
+    """Decodes a stored website configuration. Raises Corrupt."""
     return from_json(Website, stored)
 
 
 def website_document(site: Website) -> bytes:
-    rules = (_group("Condition", rule.condition) + _group("Redirect", rule.redirect) for rule in site.rules)
+    rules = (
+        _render_group("Condition", rule.condition) + _render_group("Redirect", rule.redirect) for rule in site.rules
+    )
     rules_xml = "".join(f"<RoutingRule>{rule}</RoutingRule>" for rule in rules)
     return document(
         "WebsiteConfiguration",
-        _group("RedirectAllRequestsTo", site.redirect_all or {}),
-        _group("IndexDocument", {"Suffix": site.index} if site.index else {}),
-        _group("ErrorDocument", {"Key": site.error} if site.error else {}),
+        _render_group("RedirectAllRequestsTo", site.redirect_all or {}),
+        _render_group("IndexDocument", {"Suffix": site.index} if site.index else {}),
+        _render_group("ErrorDocument", {"Key": site.error} if site.error else {}),
         rules_xml and f"<RoutingRules>{rules_xml}</RoutingRules>",
     )
 
@@ -140,7 +145,7 @@ def _require_known(tree: Element, known: Collection[str]) -> None:
             raise malformed_xml(f"{tree.name} has no element {child.name[:64]}")
 
 
-def _group(name: str, fields: Mapping[str, str]) -> str:
+def _render_group(name: str, fields: Mapping[str, str]) -> str:
     return f"<{name}>{''.join(element(*field) for field in fields.items())}</{name}>" if fields else ""
 
 

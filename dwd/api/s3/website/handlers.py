@@ -27,7 +27,7 @@ from dwd.objects.s3protocol.encoding import encode
 
 DOCUMENT_BYTES_MAX = 128 * KIB
 _ABSENT = (NotFound, PermissionDenied)
-"""A missing key raises PermissionDenied for callers who may not list the bucket."""
+"""The errors that may mean a missing key. Callers who may not list the bucket get PermissionDenied."""
 
 
 async def handle_get(exchange: Exchange) -> Reply:
@@ -53,17 +53,17 @@ async def handle_page(exchange: Exchange) -> Reply:
     _ = await exchange.objects.bucket(exchange.caller, head.bucket, action=None, deadline=exchange.deadline())
     site = _require_website(exchange, exchange.objects.known_document(head.bucket, KIND))
     if site.redirect_all:
-        return _redirect(exchange, site.redirect_all, encode(head.key, keep="/"))
+        return _build_redirect(exchange, site.redirect_all, encode(head.key, keep="/"))
     if routed := _apply_routing_rules(exchange, site):
         return routed
     is_folder = not head.key or head.key.endswith("/")
     try:
-        reply = await _read(exchange, head.key + site.index if is_folder else head.key, head.headers, head.method)
+        reply = await _read_page(exchange, head.key + site.index if is_folder else head.key, head.headers, head.method)
     except DwError as error:
         if (
             isinstance(error, _ABSENT)
             and not is_folder
-            and await _try_read(exchange, f"{head.key}/{site.index}", "HEAD")
+            and await _try_read_page(exchange, f"{head.key}/{site.index}", "HEAD")
         ):
             folder = f"{object_path('', head.key)}/"
             return Reply(status=302, headers={"Location": _add_query(folder, head.raw_query)})
@@ -83,7 +83,7 @@ async def _handle_error(exchange: Exchange, site: Website, error: DwError) -> Re
     if not (
         site.error
         and isinstance(error, _ABSENT)
-        and (page := await _try_read(exchange, site.error, exchange.head.method))
+        and (page := await _try_read_page(exchange, site.error, exchange.head.method))
     ):
         raise error
     return replace(
@@ -94,10 +94,10 @@ async def _handle_error(exchange: Exchange, site: Website, error: DwError) -> Re
 def _apply_routing_rules(exchange: Exchange, site: Website, status: int = 0) -> Reply | None:
     key = exchange.head.key
     rule = next((rule for rule in site.rules if rule.applies(key, status)), None)
-    return _redirect(exchange, rule.redirect, rule.target(key)) if rule else None
+    return _build_redirect(exchange, rule.redirect, rule.target(key)) if rule else None
 
 
-def _redirect(exchange: Exchange, redirect: Mapping[str, str], target: str) -> Reply:
+def _build_redirect(exchange: Exchange, redirect: Mapping[str, str], target: str) -> Reply:
     scheme = redirect.get("Protocol") or ("https" if exchange.has_tls else "http")
     if not HOST.fullmatch(host := redirect.get("HostName") or exchange.head.headers["host"]):
         raise InvalidArgument("s3.invalid_request", "The Host header is not valid.")
@@ -114,13 +114,13 @@ def _add_query(url: str, query: str) -> str:
     return f"{start}{'&' if '?' in start else '?'}{escaped}{mark}{fragment}"
 
 
-async def _try_read(exchange: Exchange, key: str, method: str) -> Reply | None:
+async def _try_read_page(exchange: Exchange, key: str, method: str) -> Reply | None:
     with suppress(NotFound, PermissionDenied, InvalidArgument):
-        return await _read(exchange, key, {}, method)
+        return await _read_page(exchange, key, {}, method)
     return None
 
 
-async def _read(exchange: Exchange, key: str, headers: Mapping[str, str], method: str) -> Reply:
+async def _read_page(exchange: Exchange, key: str, headers: Mapping[str, str], method: str) -> Reply:
     inner = replace(exchange, head=replace(exchange.head, key=key, headers=headers))
     async with exchange.guard_object(Effect.READ, inner.head.bucket, key, ""):
         return await (object_head.handle if method == "HEAD" else object_get.handle)(inner)
