@@ -24,7 +24,7 @@ KIND = "backup.deleted_key"
 
 @frozen
 class DeletedKey:
-    """Describes a retained key. Only changes with timestamps up to `through` need it."""
+    """Describes a deleted bucket's retained key. Only changes with timestamps up to `through` need the key."""
 
     bucket: str
     through: Stamp

@@ -140,7 +140,7 @@ async def store_document(
             if not must_read_previous or error.code != "meta.document_changed":
                 raise
     if previous is not None:
-        record_audit_change(kind, _audit_text(kind, previous), _audit_text(kind, document))
+        record_audit_change(kind, _format_for_audit(kind, previous), _format_for_audit(kind, document))
     await context.meta.refresh_view(deadline=deadline)
 
 
@@ -149,8 +149,11 @@ def _require_feed_events(rules: bytes) -> None:
         raise upgrade_pending_error()
 
 
-def _audit_text(kind: str, document: bytes) -> str:
-    """Returns a document as the audit log keeps it. The path of a webhook may be its secret."""
+def _format_for_audit(kind: str, document: bytes) -> str:
+    """Formats a document for the audit log, as redacted text or as a digest.
+
+    Long documents get a digest. So do notification rules, because a webhook's path may be its secret.
+    """
     if document and (kind == NOTIFICATION or len(document) > TEXT_BYTES_MAX):
         return f"sha256:{sha256(document).hexdigest()}"
     return redact_text(document.decode(errors="backslashreplace"))[0]

@@ -19,7 +19,7 @@ FAST_BYTES_PER_SECOND = MIB
 
 
 class DownloadPace:
-    """The pace of one download. The writer updates it, and the reader sets `on_change`."""
+    """The fetch size of one download. The response writer updates it, and the object reader sets `on_change`."""
 
     __slots__ = ("_sent_bytes", "_waited_seconds", "has_reader", "is_slow", "on_change", "span_bytes")
 
@@ -39,7 +39,7 @@ class DownloadPace:
             self.on_change()
 
     def record(self, sent_bytes: int, waited_seconds: float, room_bytes: int) -> None:
-        """Counts a paced span and the wait for its client. The next span is sized for the room in the socket."""
+        """Records the bytes sent and the time spent waiting for the client. Sizes the next fetch to fit the socket."""
         self.span_bytes = 1 << max(PACED_BYTES_MIN, min(room_bytes, PACED_BYTES_MAX)).bit_length() - 1
         self._sent_bytes += sent_bytes
         self._waited_seconds += waited_seconds

@@ -12,12 +12,14 @@ from dwd.meta.core.receipt import Receipt
 from dwd.objects.values import Caller
 
 Told = str | int | bytes | tuple[str, ...]
-"""The types that every release serializes identically."""
+"""A request field that can be hashed into a deduplication token. Every release serializes these types identically."""
 
 
 def build_dedup_token(caller: Caller, idempotency_key: str, row: BucketRow, key: str, *request: Told) -> Once | None:
-    """Returns the deduplication token for a command, or None if the client gave no key. A key is scoped to one user and
-    one object of the bucket that now has this name. A retry must match everything in `request`.
+    """Returns the deduplication token for a command, or None if the client gave no idempotency key.
+
+    An idempotency key is scoped to one user and one object, and does not carry over to a recreated bucket. A retry must
+    match everything in `request`.
     """
     if not idempotency_key:
         return None

@@ -28,7 +28,7 @@ class Uses:
 
 
 async def last_uses(meta: MetaClient, clock: Clock) -> dict[str, int]:
-    """Returns the time of the last use by access key id."""
+    """Reads when each access key was last used, in Unix milliseconds by key id."""
     records = Records(KIND, Uses, meta=meta, clock=clock)
     return {key: used_ms async for record in records.each() for key, used_ms in record.value.unix_ms.items()}
 

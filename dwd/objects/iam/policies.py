@@ -78,14 +78,16 @@ class PolicyReader:
         attached = self._list_attached(user)
         for name in Entity.GROUP.list_referenced(user):
             group = self._view.iam(Entity.GROUP, name)
-            attached += self._list_attached(group, f" of group {name}") if group else [_deny_missing(f"group {name}")]
+            attached += (
+                self._list_attached(group, f" of group {name}") if group else [_build_deny_all_policy(f"group {name}")]
+            )
         return attached
 
     def _list_attached(self, holder: Attributes, suffix: str = "") -> list[Labelled]:
         policies = (
             (f"policy {name}{suffix}", document_of(self._view, name)) for name in Entity.POLICY.list_referenced(holder)
         )
-        return [(label, document) if document else _deny_missing(label) for label, document in policies]
+        return [(label, document) if document else _build_deny_all_policy(label) for label, document in policies]
 
     async def _build_rights(
         self, attached: Sequence[Labelled], limits: Sequence[Labelled], *, creates_buckets: bool
@@ -117,5 +119,5 @@ def _list_limits(key: str, session: str) -> list[Labelled]:
     return [policy for policy in (("the key's policy", key), ("the session policy", session)) if policy[1]]
 
 
-def _deny_missing(what: str) -> Labelled:
+def _build_deny_all_policy(what: str) -> Labelled:
     return f"{what} is missing in this region", _DENY_ALL

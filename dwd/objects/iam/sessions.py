@@ -63,7 +63,7 @@ class Session:
 
     @property
     def web_identity(self) -> str:
-        """Names whoever has presented the OIDC token, for the audit log."""
+        """The provider and subject of the OIDC token, formatted for the audit log."""
         return f"oidc/{self.provider}/{dict(self.claims)['sub'][0]}"
 
     def describe(self, access_key: str) -> str:

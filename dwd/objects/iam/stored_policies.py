@@ -15,7 +15,10 @@ from dwd.runtime.turns import run_in_steps
 
 
 async def read_stored_policies(view: ControlView) -> AsyncIterator[tuple[str, str, Policy]]:
-    """Yields the kind (policy, key or bucket), the name and the policy. Skips unreadable ones, which deny all."""
+    """Yields each stored policy with its kind (policy, key or bucket) and name.
+
+    Unreadable policies are skipped, since they deny every request.
+    """
     for kind, name, document in _list_documents(view):
         await asyncio.sleep(0)
         try:

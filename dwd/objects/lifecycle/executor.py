@@ -57,7 +57,9 @@ class ActionExecutor:
         await self._expire([action for action in reversed(page.versions) if action.due.kind is not Kind.MOVE])
         moves = [action for action in page.versions if action.due.kind is Kind.MOVE]
         for storage_class in sorted({action.due.storage_class for action in moves}):
-            await self._move([action for action in moves if action.due.storage_class == storage_class], storage_class)
+            await self._transition_versions(
+                [action for action in moves if action.due.storage_class == storage_class], storage_class
+            )
         await self._abort(page.uploads)
 
     async def _expire(self, due: Sequence[DueVersion]) -> None:
@@ -81,7 +83,7 @@ class ActionExecutor:
             receipt = await self._send(command)
             _ACTIONS.add(receipt.count, action="expired")
 
-    async def _move(self, due: Sequence[DueVersion], storage_class: str) -> None:
+    async def _transition_versions(self, due: Sequence[DueVersion], storage_class: str) -> None:
         for batch in _batch_moves([_build_move(action, storage_class) for action in due]):
             command = MoveVersions(
                 bucket=self.bucket.name,

@@ -57,7 +57,7 @@ class PlannedAction:
 
 @frozen
 class Preview:
-    """The first actions of the pass at `as_of_ms`. `more` means that the preview is truncated."""
+    """The first actions that a lifecycle scan at `as_of_ms` would take. `more` means that the list is truncated."""
 
     as_of_ms: int
     coming: tuple[PlannedAction, ...]

@@ -19,7 +19,7 @@ from dwd.objects.core.lifecycle_actions import Calendar
 from dwd.objects.core.lifecycle_rules import Rule, Rules, When
 
 PASSES_A_DAY = 5
-"""The number of passes in a shortened day, which has no midnight."""
+"""The number of passes per day when a drill has shortened the lifecycle day, so that there is no midnight."""
 DIGEST_CHARACTERS = 16
 
 
