@@ -79,7 +79,7 @@ async def list_uploads(
 
 
 def upload_info(row: UploadRow, owner: str = "") -> UploadInfo:
-    """Converts an upload row for gateways. `owner` is the future object's owner, if needed."""
+    """Converts an upload's metadata row to an `UploadInfo`. `owner` will own the completed object."""
     kind, composite = parse_checksum_spec(row.checksum)
     return UploadInfo(
         upload_id=row.upload,

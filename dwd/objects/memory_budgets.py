@@ -35,11 +35,13 @@ WAIT_SECONDS_MAX = 0.1
 SHARED_LISTS_MAX = 32
 TIER_FIRST_BYTES = 512 * KIB
 TIER_SPAN_SECONDS = 4.0
-"""Spans from a remote tier are sized to arrive within this time, because the client gets no data meanwhile."""
+"""Reads from a remote tier are sized to finish within this time, because the client gets no data meanwhile."""
 
 
 class MemoryBudgets:
-    """The memory budgets of one node. `writing` and `reading` cover bytes in flight. `held` also covers those that
+    """The memory budgets of one node.
+
+    `writing` and `reading` limit the block bytes in flight. `held` limits download bytes that are being fetched or that
     clients have yet to receive.
     """
 
@@ -60,7 +62,9 @@ class DownloadBudget:
         self.budget = ByteBudget(clock, limit, name="blocks buffered for downloads")
         self.downloads = 0
         self.slow: set[Hashable] = set()
-        """The downloads whose clients are slow. They are paced, and need no share."""
+        """The downloads whose clients are slow. They fetch only what their sockets can take, so they need no share of
+        the memory budget.
+        """
         self._tier_bytes: dict[str, int] = {}
         self._block_lists: dict[tuple[bytes, int], tuple[PlacedBlock, ...]] = {}
 
@@ -74,7 +78,7 @@ class DownloadBudget:
             self._block_lists.clear()
 
     def share_blocks(self, blocks: tuple[PlacedBlock, ...]) -> tuple[PlacedBlock, ...]:
-        """Returns an equal list that another download holds, or `blocks`.
+        """Deduplicates a block list: returns an equal list that another download holds, or else `blocks`.
 
         This saves memory, because concurrent clients mostly read the same few objects.
         """
@@ -85,8 +89,10 @@ class DownloadBudget:
         return self._block_lists.setdefault(key, shared if shared == blocks else blocks)
 
     def span_bytes(self) -> int:
-        """Returns how much a download should fetch next: a power of two, from NARROW_BYTES to a block, so that spans
-        cut at multiples of it lie inside fragments.
+        """Returns how many bytes a download should fetch next.
+
+        The size is a power of two between NARROW_BYTES and a block. Reads that are aligned to it therefore lie inside
+        fragments.
         """
         share = max(self.budget.limit // max(1, self.downloads - len(self.slow)), self.budget.free // SPARE_SHARE)
         return 1 << max(NARROW_BYTES, min(share, BLOCK_BYTES)).bit_length() - 1
@@ -95,7 +101,10 @@ class DownloadBudget:
         return self._tier_bytes.get(tier, TIER_FIRST_BYTES)
 
     def record_tier_read(self, tier: str, size: int, seconds: float) -> None:
-        """Adapts the tier's spans to its bandwidth. A small read shows only the latency, and is ignored."""
+        """Adapts the read size for a remote tier to the measured bandwidth.
+
+        A small read is ignored, because it measures only latency.
+        """
         if size >= NARROW_BYTES:
             in_time = int(size * TIER_SPAN_SECONDS / max(seconds, 0.001))
             self._tier_bytes[tier] = 1 << max(NARROW_BYTES, min(in_time, BLOCK_BYTES)).bit_length() - 1

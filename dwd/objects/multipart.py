@@ -162,7 +162,7 @@ async def put_part(
     checksum, deadline = checksum_if_supported(context, body.checksum()), upload.deadline
     staged = stored.staged or context.meta.random_id()
 
-    def command(current: BucketRow) -> commands.PutPart:
+    def build_command(current: BucketRow) -> commands.PutPart:
         return commands.PutPart(
             bucket=bucket,
             key=key,
@@ -178,7 +178,7 @@ async def put_part(
             storage_class=headers.storage_class,
         )
 
-    receipt = await upload.commit_or_discard(propose(context, row, command, deadline=deadline))
+    receipt = await upload.commit_or_discard(propose(context, row, build_command, deadline=deadline))
     if encryption is not None and encryption.customer_key and is_screened(context, bucket, key, headers):
         _, neighbors, _ = await _read_parts(
             context, bucket, key, upload_id, after=max(0, number - 2), limit=3, deadline=deadline
@@ -303,11 +303,11 @@ async def _replay_completion(
     answer = await context.meta.read(FindCompleted(bucket=bucket, key=key, upload=upload_id), deadline=deadline)
     completed = answer.completed
     if completed is None or completed.etag != composite_etag([part.etag for part in parts]):
-        raise _no_such_upload(bucket, key, upload_id)
+        raise _no_such_upload_error(bucket, key, upload_id)
     if is_draft(completed.version):
         pact, writes = context.meta.view.strong_config(bucket), require_port(context.regions.strong_writes)
         if pact is None:
-            raise _no_such_upload(bucket, key, upload_id)
+            raise _no_such_upload_error(bucket, key, upload_id)
         await writes.resume(pact, row, key, completed.version, shard_precondition(precondition), deadline=deadline)
         completed = replace(completed, version=CURRENT)
     await end_write(majority, completed.version)
@@ -330,7 +330,7 @@ def _check_part_number(number: int) -> None:
         raise InvalidArgument("objects.invalid_part", f"the part number must be between 1 and {commands.PARTS_MAX}")
 
 
-def _no_such_upload(bucket: str, key: str, upload_id: str) -> NotFound:
+def _no_such_upload_error(bucket: str, key: str, upload_id: str) -> NotFound:
     return NotFound("objects.no_such_upload", f"upload {upload_id[:64]!r} of {bucket}/{key} not found")
 
 
@@ -394,5 +394,5 @@ async def _read_parts(
     query = ListParts(bucket=bucket, key=key, upload=upload_id, after=after, limit=limit)
     answer = await context.meta.read(query, deadline=deadline)
     if answer.upload is None:
-        raise _no_such_upload(bucket, key, upload_id)
+        raise _no_such_upload_error(bucket, key, upload_id)
     return answer.upload, answer.parts, answer.truncated

@@ -54,7 +54,9 @@ async def admit(
     if at.caller.rights is not None and grants_to_others(wish, at.row.owner):
         at.require(Action.PUT_OBJECT_ACL, key)
     if encryption is not None or headers.kms is not None or at.row.at_rest.named_key:
-        kms = _admit_encryption(context, at.row, encryption or bucket_encryption(at.row), headers.kms or KmsOptions())
+        kms = _check_encryption_options(
+            context, at.row, encryption or bucket_encryption(at.row), headers.kms or KmsOptions()
+        )
         if (encryption or bucket_encryption(at.row)).mode is EncryptionMode.NAMED_KEY:
             await context.keys.load((encryption and encryption.named_key) or at.row.at_rest.named_key)
         headers = headers if kms == headers.kms else replace(headers, kms=kms)
@@ -63,7 +65,7 @@ async def admit(
     return await _apply_ownership(context, at, headers, wish, deadline=deadline)
 
 
-def _admit_encryption(
+def _check_encryption_options(
     context: Context, row: BucketRow, encryption: Encryption, requested: KmsOptions
 ) -> KmsOptions | None:
     """Checks the encryption, and returns the KMS options to store.
@@ -90,7 +92,7 @@ async def _apply_ownership(
 ) -> ObjectHeaders:
     rules = access.rules or await context.rules.of(access.row)
     if rules.ownership is Ownership.ENFORCED and (
-        requested_acl is None or _changes_nothing(requested_acl, access.caller, rules.owner)
+        requested_acl is None or _is_redundant_acl(requested_acl, access.caller, rules.owner)
     ):
         return replace(headers, access="")
     owner = _choose_owner(access.caller, rules, requested_acl)
@@ -111,10 +113,10 @@ def _choose_owner(caller: Caller, rules: BucketRules, acl: AclSpec | None) -> st
     return rules.owner if is_transferred or not caller.user or caller.user.startswith(ROLE) else caller.user
 
 
-def _changes_nothing(acl: AclSpec, caller: Caller, bucket_owner: str) -> bool:
+def _is_redundant_acl(acl: AclSpec, caller: Caller, bucket_owner: str) -> bool:
     """Returns whether the ACL only restates what applies in a bucket with ACLs disabled.
 
-    AWS refuses `private` there, which breaks clients that always send it, such as rclone 1.60. It is accepted here from
+    AWS refuses `private` in such a bucket, which breaks clients that always send it, such as rclone 1.60. It is accepted here from
     the bucket's owner or a caller with policies.
     """
     may_say_private = caller.user == bucket_owner or caller.rights is not None

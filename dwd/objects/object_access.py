@@ -58,7 +58,7 @@ async def set_acl(
     new_acl = await resolve_requested_acl(context, rules, wish, owner, deadline=deadline)
     before = decode_headers(row.headers)
 
-    def change(headers: ObjectHeaders) -> ObjectHeaders:
+    def replace_acl(headers: ObjectHeaders) -> ObjectHeaders:
         nonlocal before
         before = headers
         if decode_object(headers.access, rules.owner).owner != owner:
@@ -66,9 +66,9 @@ async def set_acl(
         return replace(headers, access=encode_access(ObjectRules(owner=owner, acl=new_acl), rules.owner))
 
     await update_headers(
-        context, caller, bucket, key, change, version=version, action=Action.PUT_OBJECT_ACL, deadline=deadline
+        context, caller, bucket, key, replace_acl, version=version, action=Action.PUT_OBJECT_ACL, deadline=deadline
     )
-    record_audit_change("acl", before.access, change(before).access)
+    record_audit_change("acl", before.access, replace_acl(before).access)
 
 
 async def explain(

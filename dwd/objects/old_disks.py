@@ -10,7 +10,7 @@ from dwd.base.regions import Federation, Region
 from dwd.meta.view import ControlView
 
 BEHIND = "region-behind"
-"""The kind of the records that list the peer clusters that this region must catch up with."""
+"""The record kind that marks a peer cluster with which this region must catch up."""
 
 
 def old_disks_error(own: Region, peer: Region) -> Unavailable:

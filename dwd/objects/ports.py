@@ -103,7 +103,7 @@ class Objects(Uploads, Protocol):
         then: Sequence[Action] = (),
         deadline: float,
     ) -> BucketInfo:
-        """Creates a bucket. The caller must be allowed the actions in `then` on it.
+        """Creates a bucket. `then` lists follow-up actions that the caller must be allowed on the new bucket.
 
         `compression` and `encryption` default to the cluster's settings. Raises InvalidArgument, and AlreadyExists
         objects.bucket_owned_by_you or objects.bucket_exists.
@@ -158,7 +158,10 @@ class Objects(Uploads, Protocol):
     async def set_document(
         self, caller: Caller, bucket: str, kind: str, document: bytes, *, replaces: bytes | None = None, deadline: float
     ) -> None:
-        """Stores the document, or removes it if empty. Raises Conflict if `replaces` is not the stored one."""
+        """Stores a bucket configuration document. An empty document removes the setting.
+
+        Raises Conflict if `replaces` is given and differs from the stored document.
+        """
         ...
 
     async def destinations(self, caller: Caller, bucket: str, *, deadline: float) -> tuple[Rule, ...]:
@@ -166,7 +169,7 @@ class Objects(Uploads, Protocol):
         ...
 
     async def set_destinations(self, caller: Caller, bucket: str, rules: tuple[Rule, ...], *, deadline: float) -> None:
-        """Keeps the whole bucket in this region, and replicates what the rules select to others.
+        """Sets the rules that replicate objects to other regions. This region keeps the whole bucket.
 
         Without rules, a bucket that lists no regions stays in all regions. Raises InvalidArgument geo.no_federation or
         geo.invalid_region.
@@ -190,7 +193,10 @@ class Objects(Uploads, Protocol):
         key: str | None = None,
         deadline: float,
     ) -> BucketInfo:
-        """Returns the bucket if the caller is allowed `action`, on `key` if given. None skips the check."""
+        """Returns the bucket's metadata if the caller is allowed `action`, on `key` if given.
+
+        An `action` of None skips the access check.
+        """
         ...
 
     async def require_writable(self, caller: Caller, bucket: str, prefix: str, *, deadline: float) -> None:
@@ -389,5 +395,5 @@ class Objects(Uploads, Protocol):
     async def list(self, caller: Caller, request: ListRequest, *, deadline: float) -> ListPage: ...
 
     async def list_versions(self, caller: Caller, request: VersionRequest, *, deadline: float) -> VersionPage:
-        """Returns one page of versions. In a bucket that was never versioned, each has the id "null"."""
+        """Returns one page of versions. In a bucket that was never versioned, every version id is "null"."""
         ...

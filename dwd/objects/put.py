@@ -61,7 +61,7 @@ async def put(
     deadline = upload.deadline
     checksum, (inline, sealing) = checksum_if_supported(context, body.checksum()), protection.seal(stored.inline)
 
-    def command(row: BucketRow) -> commands.PutObject:
+    def build_command(row: BucketRow) -> commands.PutObject:
         return commands.PutObject(
             versioning=row.versioning,
             lock=lock_for(context, row, key, headers),
@@ -86,7 +86,7 @@ async def put(
     request_fields = (stored.size, stored.etag, encoded, precondition.if_match, precondition.if_none_match)
     once = build_dedup_token(caller, idempotency_key, row, key, "put", *request_fields)
     receipt = await await_original_receipt(
-        upload.commit(lambda: propose(context, row, command, deadline=deadline, once=once))
+        upload.commit(lambda: propose(context, row, build_command, deadline=deadline, once=once))
     )
     await end_write(majority, receipt.version_id)
     return _build_object_info(protection, stored, headers, checksum, receipt)
@@ -130,7 +130,7 @@ async def _authorize_put(
     *,
     deadline: float,
 ) -> tuple[BucketRow, ObjectHeaders]:
-    """Returns the bucket and the headers to keep, if the caller may write that key."""
+    """Checks that the caller may write the key. Returns the bucket row and the headers to store."""
     NEW_KEY.check(key)
     context.gate.require_open()
     access = await load_bucket_access(context, caller, bucket, deadline=deadline)

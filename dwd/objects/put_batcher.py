@@ -55,7 +55,7 @@ class BatchKey(NamedTuple):
 
 @frozen(kw_only=False)
 class BatchEntry:
-    """The offset of one put in a written shared block, whose fragments name `key` as their owner."""
+    """The location of one object in a shared block. The block's fragments record `key` as their owner."""
 
     stored: StoredBlock
     key: str
@@ -89,7 +89,10 @@ class PutBatcher:
         self._gathered: dict[BatchKey, _Batch] = {}
 
     async def write(self, batch_key: BatchKey, key: str, data: Buffer, *, deadline: float) -> StoredBlock | BatchEntry:
-        """Returns a whole block or an entry in a shared one, both durable. Raises as `BlockStore.write` does."""
+        """Stores the data durably, and returns either its own block or its entry in a shared block.
+
+        Raises the errors of `BlockStore.write`.
+        """
         if batch_key in self._writing:
             with tracing.span("objects.bundle") as span:
                 put = _Put(data, key, deadline, asyncio.get_running_loop().create_future(), span)
@@ -134,7 +137,7 @@ class PutBatcher:
         try:
             task = (
                 self._tasks.spawn(self._write_bundle(batch_key, puts), name="bundle")
-                if _saves_fragments(puts)
+                if _is_worth_batching(puts)
                 else None
             )
         except DwError:
@@ -166,7 +169,7 @@ class PutBatcher:
             self._blocks.discard((stored,))
 
 
-def _saves_fragments(puts: list[_Put]) -> bool:
+def _is_worth_batching(puts: list[_Put]) -> bool:
     """Returns whether a shared block saves fragments.
 
     It saves none for two puts that would each be replicated, but together are large enough for erasure coding.

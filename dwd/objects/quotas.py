@@ -36,13 +36,16 @@ FRESH_SECONDS = 1.0
 LOOK_SECONDS = 5.0
 """The timeout of a usage refresh. It bounds how long a leaderless shard delays the write that refreshes."""
 OLD_SECONDS = 60.0
-"""A cached value is served this much longer while it is refreshed."""
+"""How long past its expiry a cached usage value may be served while it is being refreshed."""
 REST_SHARE = 10.0
 """A value is cached for at least this multiple of the time that its lookup took."""
 KNOWN_MAX = 10_000
 """The usage cache is cleared when it holds this many buckets and users."""
 BLOCKS_SHARE = 2
-"""The multiple of its quota that a bucket or user may store in blocks: one for objects, one for incomplete uploads."""
+"""A bucket or user may store this multiple of its quota in blocks.
+
+Objects and incomplete uploads may each use the full quota.
+"""
 
 
 @dataclass(slots=True)
@@ -135,8 +138,10 @@ class Quotas:
                 )
 
     async def _load_usage(self, holder: Holder, name: str, deadline: float) -> _CachedUsage:
-        """Returns recent usage. While one writer refreshes it, the others use the cached value. If that is too old,
-        they wait until their own deadline.
+        """Returns the usage of a bucket or user, refreshing the cache if it has expired.
+
+        While one writer refreshes, other writers use the cached value. If that value is too old, they wait for the
+        refresh until their own deadlines.
         """
         epoch = self._meta.view.topology().shard_map.epoch
         if len(self._usage_cache) >= KNOWN_MAX or epoch != self._map_epoch:

@@ -54,12 +54,12 @@ T = TypeVar("T")
 OUTAGE_STEPS = 10
 """Once a read has sent data, it waits this many times STEP_SECONDS for a network partition or pause to end."""
 SPANS_MAX = 2
-"""One reader holds the span being sent and the next one."""
+"""The number of byte ranges that a reader holds in memory: the range being sent and the next."""
 AGAIN_SECONDS_MIN = 0.05
 AGAIN_SECONDS_MAX = 1.0
 """The backoff between attempts to read a block doubles from the minimum to this maximum."""
 UNPACK_INLINE_BYTES_MAX = 64 * KIB + 16
-"""Decrypting one record costs less than handing it to another thread."""
+"""Data up to this size, one encrypted record, is decoded on the event loop. A thread handoff would cost more."""
 BLOCKS_PER_LOOK = 1_000
 """Block rows fetched with the object row. An object of up to 4 GiB needs no second lookup."""
 
@@ -221,7 +221,7 @@ class Reader:
         return self._stream_inline_or_remote() if elsewhere else self._stream_blocks()
 
     async def _stream_inline_or_remote(self) -> AsyncGenerator[list[Buffer], None]:
-        """Yields the bytes that came with the row, or fetches them by read-through."""
+        """Yields the object's inline data, or fetches its data from another region or a backup."""
         if self._answer.inline is not None:
             yield [self._open_inline(self._answer.inline)]
         elif isinstance(self._answer, RemoteAnswer):
@@ -247,7 +247,7 @@ class Reader:
             self._answer = replace(self._answer, blocks=held.share_blocks(self._answer.blocks))
         end, pin = self._range.end, Pin(self._context.pins, self._row.bucket, self._answer.blocks)
         with pin, SpanQueue(held, self._range, self._answer.blocks) as queue:
-            spans, pin.rest = queue.spans, self._open_rest() if self._answer.more else None
+            spans, pin.rest = queue.spans, self._open_remaining_blocks() if self._answer.more else None
             if pin.rest:
                 await self._context.pins.load_before_merge(pin.rest)
             while spans or queue.position < end:
@@ -269,8 +269,8 @@ class Reader:
                 del pieces
                 queue.finish_first()
 
-    def _open_rest(self) -> BlockList | None:
-        """Returns the list of the range's blocks that did not come with the row, if there are any."""
+    def _open_remaining_blocks(self) -> BlockList | None:
+        """Opens a paged list of the blocks that the first metadata lookup left out. Returns None if there are none."""
         context, blocks = self._context, self._answer.blocks
         position = blocks[-1].end if blocks else self._range.start
         if position >= self._range.end:
@@ -304,7 +304,10 @@ class Reader:
         return list(pieces)
 
     async def _retry_if_begun(self, position: int, step: Callable[[], Awaitable[T]]) -> T:
-        """Repeats a failed step, except for the first bytes, where the client can still get an error."""
+        """Runs `step`, and retries transient failures once the download has begun.
+
+        At the first byte there is no retry, because the client can still get an error response.
+        """
         if position > self._range.start:
             last_attempt = self._context.clock.monotonic() + OUTAGE_STEPS * STEP_SECONDS
             while self._context.clock.monotonic() < last_attempt:

@@ -1,4 +1,4 @@
-"""Cuts a read into spans whose size follows the node's free memory and the client's pace."""
+"""Splits a download into spans: byte ranges sized by the node's free memory and the client's speed."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from dwd.runtime.request_window import RequestWindow
 from dwd.runtime.tasks import Tasks
 
 SLOW_CROWD = 8
-"""With this many slow downloads active, a new one is paced until it proves to be fast."""
+"""Once this many slow downloads are active, a new download uses small fetches until its client proves fast."""
 TIERED_BYTES = MIB
 """The span size for paced reads from a remote tier if memory allows. Each span costs a billed request."""
 REMOTE_KEPT_BYTES = 512 * KIB
@@ -42,7 +42,7 @@ class Span:
     length: int
     lease: Lease | None
     tier: str
-    """The remote tier that a client waits for, or an empty string."""
+    """The remote tier that holds the span, if the span is for a client's download. Otherwise empty."""
     fetching: asyncio.Task[list[Buffer]] | None = None
     tier_seconds: float | None = None
     """How long a remote tier took to send the span."""
@@ -56,7 +56,7 @@ class Span:
 
 
 class SpanQueue:
-    """The spans of one read that are in memory or being fetched. Leaving the context ends them."""
+    """The spans of one read that are in memory or being fetched. Leaving the context releases them."""
 
     __slots__ = ("_end", "_held", "_pace", "_window", "blocks", "is_sending", "position", "spans")
 
@@ -72,7 +72,7 @@ class SpanQueue:
     def __enter__(self) -> Self:
         self._held.__enter__()
         if self._pace is not None:
-            self._pace.on_change = self._follow_pace
+            self._pace.on_change = self._on_pace_change
             if len(self._held.slow) >= SLOW_CROWD:
                 self._pace.span_bytes = PACED_BYTES_MIN
         return self
@@ -93,7 +93,10 @@ class SpanQueue:
         return self._window is not None and len(self.spans) < self._window.size and self._held.has_spare(BLOCK_BYTES)
 
     def finish_first(self) -> None:
-        """Releases the consumed span. The request window grows only here, so a stalled client holds little memory."""
+        """Releases the first span after it has been consumed.
+
+        Only this method grows the prefetch window, so a stalled client holds little memory.
+        """
         span = self.spans.popleft()
         span.end()
         if span.tier_seconds is not None and span.length >= NARROW_BYTES:
@@ -129,8 +132,11 @@ class SpanQueue:
         rest = min(self._end, placed.end) - self.position
         return rest if rest <= width else width - (placed.start + self.position - placed.offset) % width
 
-    def _follow_pace(self) -> None:
-        """Drops what was read ahead for a slow client, and lets others use the budget of the span being sent."""
+    def _on_pace_change(self) -> None:
+        """Drops prefetched spans if the client has become slow.
+
+        The memory reserved for the span being sent is then lent to other downloads.
+        """
         if self._pace is None or not self._pace.is_slow:
             self._held.slow.discard(self)
             return
@@ -193,13 +199,13 @@ class _RemoteBlocks:
         self._window, self._ahead = RequestWindow(most=REMOTE_SPANS_MAX), deque[_BlockAhead]()
         self._tasks = Tasks("read ahead", lambda _name, _error: None)  # `take` raises the error for that block
         self._pace = pace or DownloadPace()
-        self._pace.on_change = self._drop_ahead
+        self._pace.on_change = self._cancel_prefetches
 
     async def take(self, position: int) -> tuple[list[Buffer], Lease | None]:
         """Returns the bytes from `position` to the end of the block, and their memory lease if one is held."""
         if self._ahead and self._ahead[0].start != position:
-            self._drop_ahead()
-        self._request_ahead(self._ahead[-1].end if self._ahead else position)
+            self._cancel_prefetches()
+        self._start_prefetches(self._ahead[-1].end if self._ahead else position)
         if not self._ahead:
             return await self._fetch(position), None
         block = self._ahead.popleft()
@@ -211,10 +217,10 @@ class _RemoteBlocks:
 
     async def aclose(self) -> None:
         self._pace.on_change = bool
-        self._drop_ahead()
+        self._cancel_prefetches()
         await self._tasks.close()
 
-    def _request_ahead(self, start: int) -> None:
+    def _start_prefetches(self, start: int) -> None:
         while start < self._end and len(self._ahead) < self._window.size and not self._pace.is_slow:
             if (end := self._find_end(start)) is None or (lease := self._held.take_spare(end - start)) is None:
                 return
@@ -227,7 +233,7 @@ class _RemoteBlocks:
             async with aclosing(self._source.chunks(wanted, self._unsealer)) as chunks:
                 return [await anext(chunks, b"")]
 
-    def _drop_ahead(self) -> None:
+    def _cancel_prefetches(self) -> None:
         self._window.reset()
         while self._ahead:
             block = self._ahead.pop()

@@ -106,7 +106,7 @@ async def remote_answer(loan: RemoteSource, row: BucketRow, key: str, version: i
 
 
 def remote_row(bucket: str, key: str, version: int, content: Content, inline: bytes | None = None) -> ObjectRow:
-    """Describes a version that only another region or a backup has."""
+    """Builds a metadata row for a version that only another region or a backup has."""
     return ObjectRow(
         bucket=bucket,
         key=key,

@@ -74,7 +74,7 @@ class ReadThrough(Protocol):
     async def find(
         self, federation: Federation, row: BucketRow, key: str, version: int, *, surely: bool, deadline: float
     ) -> RemoteSource | None:
-        """Returns a remote source, or None unless another region has a better result than this one.
+        """Returns a source for the version if another region has a better result than this region, or else None.
 
         With `surely`, raises Unavailable geo.not_here_yet if no version is found and some region does not respond.
         """
@@ -93,7 +93,10 @@ class Disks(Protocol):
     """Detects regions that were started from outdated disks."""
 
     async def why_behind(self, charter: FederationConfig, region: Region, source: Region) -> str:
-        """Returns a reason while `region` may lack writes that it acknowledged to `source`. Raises DwError."""
+        """Explains why `region` may lack writes that it acknowledged to `source`, or returns an empty string.
+
+        Raises DwError.
+        """
         ...
 
 
@@ -103,12 +106,18 @@ class Uploads(Protocol):
     async def page(
         self, federation: Federation, query: ListUploads, *, deadline: float
     ) -> tuple[UploadsAnswer, tuple[str, ...]]:
-        """Returns the page, and the names of the regions that did not answer. Raises as `MetaClient` does."""
+        """Lists one page of uploads, and also returns the names of the regions that did not respond.
+
+        Raises the errors of `MetaClient`.
+        """
         ...
 
 
 class Majority(Protocol):
-    """A cross-region quorum for one request on one key. `version` is included in addition to the latest version."""
+    """A cross-region quorum for one request on one key.
+
+    Each method covers both the key's latest version and the given `version`.
+    """
 
     async def learn(self, version: int) -> None:
         """Copies the key's state from a majority of regions to this one. Raises Unavailable geo.no_quorum."""
@@ -148,7 +157,10 @@ class StrongReads(Protocol):
         ...
 
     async def settle_range(self, pact: Pact, prefix: str, after: str, *, deadline: float) -> dict[str, Unavailable]:
-        """Runs `settle` for the prefix's keys after `after`. Returns an error for each whose data is unreachable."""
+        """Runs the read barrier `settle` for the keys under `prefix` that sort after `after`.
+
+        Returns an error for each key whose data is unreachable.
+        """
         ...
 
 
@@ -166,7 +178,10 @@ class StrongWrites(Protocol):
     async def resume(
         self, pact: Pact, row: BucketRow, key: str, name: int, condition: Precondition, *, deadline: float
     ) -> bool:
-        """Finishes a retried request's pending write, or repeats its outcome. Returns `Receipt.existed`."""
+        """Finishes the pending write of a retried request, or repeats that write's outcome.
+
+        Returns whether the object existed before (`Receipt.existed`).
+        """
         ...
 
 

@@ -44,7 +44,10 @@ async def destinations(context: Context, caller: Caller, bucket: str, *, deadlin
 async def set_destinations(
     context: Context, caller: Caller, bucket: str, rules: tuple[Rule, ...], *, deadline: float
 ) -> None:
-    """Keeps the bucket here and replicates what the rules select. See `Objects.set_destinations` for errors."""
+    """Sets the rules that replicate objects to other regions. This region keeps the whole bucket.
+
+    See `Objects.set_destinations` for the errors.
+    """
     row = await authorize_bucket(context, caller, Action.PUT_REPLICATION_CONFIGURATION, bucket, deadline=deadline)
     federation = context.meta.view.federation()
     if federation is None:
@@ -157,7 +160,10 @@ def validate_data_regions(federation: Federation, names: Iterable[str]) -> tuple
 
 
 async def read_replication_status(context: Context, found: ObjectRow, *, deadline: float) -> ReplicationStatus | None:
-    """Returns the version's replication status, or None if no rule selects it. Unconfirmed means pending."""
+    """Returns the version's replication status, or None if no rule selects the version.
+
+    The status is PENDING until delivery is confirmed.
+    """
     meta = context.meta
     federation = meta.view.federation()
     if federation is None:

@@ -26,7 +26,10 @@ class Restores(Protocol):
         ...
 
     async def unplaced(self, row: BucketRow, key: str, version: int, *, deadline: float) -> ObjectRow | None:
-        """Returns a version that only the backup of a running or unfinished restore has. Raises Unavailable."""
+        """Returns the row of a version that a running or unfinished restore has yet to write, or None.
+
+        Raises Unavailable.
+        """
         ...
 
     async def has_unplaced(self, row: BucketRow, *, deadline: float) -> bool:
@@ -41,4 +44,5 @@ class RestoresSocket:
     port: Restores | None = None
 
     def running(self) -> Restores | None:
+        """Returns the `Restores` implementation while a restore is running, and otherwise None."""
         return self.port if self.port is not None and self.port.are_running() else None

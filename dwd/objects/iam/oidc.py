@@ -107,6 +107,7 @@ class TokenVerifier:
             raise _build_token_error("it is not valid yet")
 
     async def _keys(self, provider: Provider, wanted: object) -> list[PublicKey]:
+        """Returns the provider's signing keys with the key id `wanted`, refreshing the cache if needed."""
         if len(self._published) >= PROVIDERS_MAX and provider not in self._published:
             self._published.clear()
         cache, clock = self._published.setdefault(provider, _KeyCache()), self._clock

@@ -29,7 +29,10 @@ class GroupSelector:
         self._reading = asyncio.Lock()
 
     async def reduce(self, session: Session) -> Session:
-        """Keeps, for each condition, one group that matches and one that does not."""
+        """Returns the session with fewer groups.
+
+        For each policy condition, it keeps one group that matches and one that does not.
+        """
         conditions, claims = await self._read_conditions(), dict(session.claims)
         if session.policy:
             conditions = conditions | _find_conditions(await run_in_steps(read_policy(session.policy.encode(), None)))

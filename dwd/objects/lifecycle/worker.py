@@ -58,7 +58,7 @@ class Ruled:
 
 @dataclass(slots=True, kw_only=True)
 class _ScanState:
-    """The scan state of a bucket in a shard that this node leads. `at` is None before the first pass."""
+    """The scan state of a bucket in a shard that this node leads. The cursor `at` is None before the first scan."""
 
     at: Pass | None
     noted_at: float
@@ -89,9 +89,9 @@ class LifecycleWorker:
         return 0.0 if self._meta.view.buckets_with(LIFECYCLE) else UNTIL_CHANGE
 
     async def work(self) -> Progress:
-        """Processes the next page of up to PAGES scans.
+        """Processes one page from each of up to PAGES bucket scans.
 
-        Raises the first failure after trying them all, and Unavailable if this node's rules may be stale.
+        Tries every scan before raising the first failure. Raises Unavailable if this node's rules may be stale.
         """
         federation = self._meta.view.federation()
         if federation is not None and not federation.own.takes_writes:
@@ -100,7 +100,7 @@ class LifecycleWorker:
             await self._meta.freshness.ensure()
         names = self._meta.view.buckets_with(LIFECYCLE)
         if names is not self._cached_rules[0]:
-            self._cached_rules = (names, await run_in_steps(self._read(names)))
+            self._cached_rules = (names, await run_in_steps(self._read_bucket_rules(names)))
         due = await run_in_steps(self._find_due_scans(self._cached_rules[1]))
         start = self._next_scan % max(1, len(due))
         self._next_scan = start + PAGES
@@ -114,7 +114,7 @@ class LifecycleWorker:
             raise errors[0]
         return Progress.BUSY if busy else Progress.IDLE
 
-    def _read(self, names: Sequence[str]) -> Work[tuple[Ruled, ...]]:
+    def _read_bucket_rules(self, names: Sequence[str]) -> Work[tuple[Ruled, ...]]:
         view, buckets = self._meta.view, list[Ruled]()
         for number, name in enumerate(names, 1):
             row, document = view.bucket(name), view.documents(name).get(LIFECYCLE, b"")
@@ -148,8 +148,8 @@ class LifecycleWorker:
     def _has_current_replica(self, bucket: str) -> bool:
         """Returns whether this region has a complete and current replica of the bucket.
 
-        A region that dropped the bucket or runs on outdated disks has stale copies, and actions on them would
-        replicate. A partial replica would remove delete markers that hide versions elsewhere.
+        A region that dropped the bucket or runs on outdated disks has stale objects. Lifecycle actions on those objects
+        would replicate to other regions. A partial replica would remove delete markers that hide versions elsewhere.
         """
         view = self._meta.view
         federation = view.federation()
@@ -164,7 +164,7 @@ class LifecycleWorker:
     async def _process_page(self, group: GroupId, ruled: Ruled) -> bool:
         """Processes the next page if a pass is due. Returns whether there may be more."""
         row = ruled.row
-        scan = self._scans.get((group, row.name)) or await self._resume(group, row.name)
+        scan = self._scans.get((group, row.name)) or await self._load_scan_state(group, row.name)
         self._scans[group, row.name] = scan
         calendar = self._read_calendar()
         cursor = choose_pass(scan.at, ruled.digest, self._clock.unix_ms(), calendar)
@@ -190,7 +190,7 @@ class LifecycleWorker:
             scan.noted_at = self._clock.monotonic()
         return not page.behind.ended
 
-    async def _resume(self, group: GroupId, bucket: str) -> _ScanState:
+    async def _load_scan_state(self, group: GroupId, bucket: str) -> _ScanState:
         """Loads the cursor that the previous leader saved."""
         saved = await self._meta.read_group(group, GetCursor(bucket=bucket, name=CURSOR), deadline=self._new_deadline())
         return _ScanState(at=decode_pass(saved.value), noted_at=self._clock.monotonic())

@@ -1,6 +1,7 @@
-"""Tells the leader of a shard how far its outbox may grow on the data disks of all its replicas.
+"""Limits a shard's outbox, its queue of undelivered events, to what the disks of all its replicas can hold.
 
-A node with too little free space for full outboxes reports that in a record of the control group.
+A node with too little free space for full outboxes reports its free space in a record of the control group. Shard
+leaders read these records.
 """
 
 from __future__ import annotations
@@ -47,12 +48,15 @@ class DiskBudget:
         self._records = Records(KIND, OutboxSpace, meta=meta, clock=clock)
 
     async def report(self, outbox_bytes: int) -> None:
-        """Updates this node's record. `outbox_bytes` is what each shard may need, or 0 while no bucket has rules."""
+        """Publishes this node's free space if it is too little for full outboxes.
+
+        `outbox_bytes` is the space that each shard may need, or 0 while no bucket has notification rules.
+        """
         if self._meta.version(CONTROL_GROUP) < OUTBOX_VERSION:
             return
-        reports, space = self._read_reports(), await self._measure(outbox_bytes) if outbox_bytes else None
+        reports, space = self._read_reports(), await self._measure_space(outbox_bytes) if outbox_bytes else None
         old = reports.get(self._name)
-        if space is not None and (old is None or _differs(old, space)):
+        if space is not None and (old is None or _is_significant_change(old, space)):
             await self._records.put(self._name, space)
         elif space is None and old is not None:
             await self._records.remove(self._name)
@@ -60,14 +64,14 @@ class DiskBudget:
             await self._records.remove(removed)
 
     def free_bytes_by_shard(self) -> dict[int, int]:
-        """Returns the least free space among each shard's live replicas. Shards with enough are left out."""
+        """Returns, for each shard that is short of outbox space, the least free space among its live replicas."""
         reports, least = self._read_reports(), dict[int, int]()
         for row in self._meta.view.topology().nodes:
             if row.liveness is Liveness.UP and (space := reports.get(hex_id(row.node))):
                 least |= {group: min(space.event_bytes, least.get(group, space.event_bytes)) for group in space.shards}
         return least
 
-    async def _measure(self, outbox_bytes: int) -> OutboxSpace | None:
+    async def _measure_space(self, outbox_bytes: int) -> OutboxSpace | None:
         free, total = await asyncio.to_thread(self._disk)
         spare = max(0, free - RESERVES * reserve_of(total)) // DISK_BYTES_PER_BYTE
         shards = tuple(filter(self._meta.position, self._meta.shards()))
@@ -79,5 +83,5 @@ class DiskBudget:
         return {record.name: record.value for record in self._records.read_local(self._meta.view)}
 
 
-def _differs(old: OutboxSpace, new: OutboxSpace) -> bool:
+def _is_significant_change(old: OutboxSpace, new: OutboxSpace) -> bool:
     return old.shards != new.shards or abs(old.event_bytes - new.event_bytes) > TOLERANCE * old.event_bytes

@@ -46,7 +46,9 @@ class _FeedCursor:
 
     index: LogIndex
     stamp: Stamp
-    """All writes up to this stamp were delivered. If one appears again, only its metadata has changed."""
+    """All writes up to this timestamp were delivered. If such a write reappears in the feed, only its metadata has
+    changed.
+    """
     latest: Stamp
     """The newest timestamp processed. In a backlog, older writes may follow if their metadata changed later."""
     kept: LogIndex
@@ -59,7 +61,7 @@ class _FeedCursor:
 
 
 class FeedSender:
-    """Follows the change feeds for the webhook that rules call `name`."""
+    """Sends events from the shards' change feeds to the webhook `name`."""
 
     def __init__(self, *, meta: MetaClient, clock: Clock, poster: Poster, region: str, name: str) -> None:
         self._meta, self._clock, self._poster = meta, clock, poster
@@ -75,7 +77,10 @@ class FeedSender:
         self.finished.intersection_update(led)
 
     async def send(self, group: GroupId, webhook: Webhook, rules: Mapping[str, Sequence[Rule]]) -> bool:
-        """Sends a page of a shard without an outbox, and returns whether there may be more. `rules` are by bucket."""
+        """Sends one page of the change feed of a shard that has no event outbox yet.
+
+        Returns whether there may be more. `rules` is keyed by bucket.
+        """
         self.finished.discard(group)
         return await self._send_page(group, webhook, rules, {})
 
@@ -96,7 +101,10 @@ class FeedSender:
         return False
 
     async def forget(self, led: Collection[GroupId]) -> None:
-        """Forgets a webhook that no rule uses. If it is configured again, it receives only later events."""
+        """Deletes the feed cursors of a webhook that no rule uses.
+
+        If the webhook is configured again, it receives only later events.
+        """
         for group in set(led) - self.finished:
             await self._save_cursor(group, b"")
 
@@ -153,8 +161,9 @@ class FeedSender:
         return await self._meta.read_group(group, query, deadline=self._new_deadline())
 
     async def _load_cursor(self, group: GroupId) -> _FeedCursor:
-        """Finds the webhook's cursor in the shard. A new webhook starts at the current time by the shard's own clock,
-        which stamps every command.
+        """Loads the webhook's cursor from the shard, or creates it.
+
+        A new cursor starts at the current time on the shard's clock, because that clock timestamps every command.
         """
         query = GetCursor(bucket=NO_BUCKET, name=self._cursor)
         saved = (await self._meta.read_group(group, query, deadline=self._new_deadline())).value

@@ -49,7 +49,7 @@ _log = structlog.get_logger("dwd.notifying")
 
 
 class _Comparison(NamedTuple):
-    """Records that a shard at `position` had the current rules.
+    """Records that a shard's notification rules were up to date at log index `position`.
 
     `buckets` is compared by identity, because it is replaced whenever a bucket changes.
     """
@@ -96,8 +96,8 @@ class OutboxWorker:
         self._compared = {group: last for group, last in self._compared.items() if group in outboxes}
         for group, queues in outboxes.items():
             try:
-                busy |= _sum_bytes(queues) > bounds[group] and await self._shrink(group)
-                await self._reconcile(group)
+                busy |= _sum_bytes(queues) > bounds[group] and await self._drop_excess_events(group)
+                await self._reconcile_rules(group)
             except DwError as error:
                 errors.append(error)
         if errors and not busy:
@@ -105,15 +105,21 @@ class OutboxWorker:
         return Progress.BUSY if busy else Progress.IDLE
 
     def _compute_limits(self, sizes: Mapping[GroupId, int], bound: int) -> dict[GroupId, int]:
-        """Lowers the bound of each shard to what its disks allow. The outboxes that have events share the space."""
+        """Returns each outbox's size limit: `bound`, or less if the shard's disks are short of space.
+
+        The free space is divided among the outboxes that hold events.
+        """
         budgets, growing = self._room.free_bytes_by_shard() if sizes else {}, max(1, sum(map(bool, sizes.values())))
         floored = {group: max(size, OUTBOX_BYTES_MIN) for group, size in sizes.items() if group in budgets}
         self._caps = {group: self._caps.get(group, size) for group, size in floored.items() if not budgets[group]}
         allowed = {group: size + budgets[group] // growing for group, size in floored.items()} | self._caps
         return {group: min(bound, allowed.get(group, bound)) for group in sizes}
 
-    async def _shrink(self, group: GroupId) -> bool:
-        """Drops events of the longest queue, which spares healthy webhooks. Returns whether it did."""
+    async def _drop_excess_events(self, group: GroupId) -> bool:
+        """Drops events if the outbox exceeds its limit, and returns whether any had to go.
+
+        Only the longest queue loses events, which spares healthy webhooks.
+        """
         await self._meta.freshness.ensure()  # the bound may have been raised
         queues = await self._outboxes.queues_of(group)
         bound = OUTBOX_BYTES_MAX.of(self._meta.view.topology())
@@ -129,7 +135,7 @@ class OutboxWorker:
         _log.error("outbox is full: events dropped", group=group, bucket=longest.bucket, remote=remote, events=dropped)
         return True
 
-    async def _reconcile(self, group: GroupId) -> None:
+    async def _reconcile_rules(self, group: GroupId) -> None:
         buckets, position, now = self._meta.view.buckets_with(KIND), self._meta.position(group), self._clock.monotonic()
         last = self._compared.get(group)
         if last is not None and last.buckets is buckets and (last.position == position or now < last.until):

@@ -63,7 +63,7 @@ class WebhookDestination(Destination):
 
 
 class Sender:
-    """Delivers events to the webhook that rules call `name`."""
+    """Delivers events to the webhook `name`."""
 
     def __init__(self, *, meta: MetaClient, clock: Clock, poster: Poster, region: str, name: str) -> None:
         self._meta, self._clock, self._poster = meta, clock, poster

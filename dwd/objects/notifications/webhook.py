@@ -34,7 +34,7 @@ class Webhook:
 
     @property
     def remote(self) -> str:
-        """The name for logs and errors. It lacks the path, which may be a secret."""
+        """The webhook's name for logs and errors. It omits the URL path, which may be a secret."""
         return self.name.partition("/")[0]
 
 
@@ -47,7 +47,7 @@ class Poster(Protocol):
 
 
 class HttpPoster:
-    """Opens a connection for each message, because events are sent in batches that are seconds apart."""
+    """Posts to webhooks over HTTP. Each message opens a new connection, because batches are seconds apart."""
 
     async def post(self, webhook: Webhook, body: bytes) -> None:
         async with self._send_request(webhook, body) as answer:

@@ -77,7 +77,7 @@ class NotifyWorker:
         """Starts a delivery task for each idle webhook, and waits briefly for all to end. Raises the first failure."""
         names = self._meta.view.buckets_with(KIND)
         if names is not self._rules[0]:
-            self._rules = (names, await run_in_steps(self._read(names)))
+            self._rules = (names, await run_in_steps(self._read_bucket_rules(names)))
         outboxes, self._queues = await self._outboxes.queues(), {}
         for group, queues in outboxes.items():
             for queue in queues:
@@ -99,7 +99,7 @@ class NotifyWorker:
 
     async def _deliver(self, name: str, state: WebhookDestination) -> bool:
         """Sends pages to the webhook for a limited time. Returns whether there may be more."""
-        has_failed = state.pause_seconds > 0 or self._sender(name).refusal is not None
+        has_failed = state.pause_seconds > 0 or self._get_or_create_sender(name).refusal is not None
         async with self._retry_slots if has_failed else self._slots:
             until = self._clock.monotonic() + TURN_SECONDS
             try:
@@ -113,7 +113,11 @@ class NotifyWorker:
     async def _send_page(self, name: str, state: WebhookDestination) -> bool:
         """Sends one page to the webhook, unless it is backing off. Returns whether there may be more."""
         led = frozenset(filter(self._meta.leads, self._meta.shards()))
-        rules, queues, sender = self._rules[1].get(name, {}), self._queues.get(name, []), self._sender(name)
+        rules, queues, sender = (
+            self._rules[1].get(name, {}),
+            self._queues.get(name, []),
+            self._get_or_create_sender(name),
+        )
         if not rules and not queues:
             await sender.feed.forget(led)
             del self._senders[name], self._webhooks[name]
@@ -138,14 +142,14 @@ class NotifyWorker:
         state.pause_seconds = 0.0
         return more
 
-    def _sender(self, name: str) -> Sender:
+    def _get_or_create_sender(self, name: str) -> Sender:
         if name not in self._senders:
             self._senders[name] = Sender(
                 meta=self._meta, clock=self._clock, poster=self._poster, region=self._region, name=name
             )
         return self._senders[name]
 
-    def _read(self, names: Sequence[str]) -> Work[RulesOf]:
+    def _read_bucket_rules(self, names: Sequence[str]) -> Work[RulesOf]:
         """Reads the rules of the buckets `names`."""
         rules: dict[str, dict[str, list[Rule]]] = {}
         for number, bucket in enumerate(names, 1):

@@ -82,7 +82,7 @@ class HttpBucket:
         return view
 
     async def features(self, folder: str) -> Features:
-        """Returns what the server supports. If that is not known yet, a probe writes below `folder`."""
+        """Returns the server's optional features. If they are unknown, probes them by writing under `folder`."""
         if self._store is None:
             return ASSUMED - self._refused
         async with self._store.lock:
@@ -92,6 +92,7 @@ class HttpBucket:
         return supported - self._refused
 
     async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...], None]:
+        """Lists the objects under `prefix`, one page at a time."""
         query = [("list-type", "2"), ("encoding-type", "url"), ("prefix", prefix)]
         position = [("start-after", after)] if after else []
         keys, positions = LoopGuard(after), LoopGuard(position)
@@ -147,6 +148,7 @@ class HttpBucket:
         return await self._fetch_tags(parse_remote_object(key, headers), headers)
 
     async def first_part_bytes(self, key: str, *, etag: str) -> int:
+        """Fetches the size of the object's first part. Returns 0 if the server does not report it."""
         # For a HEAD request, SeaweedFS 4.18 returns the length of the whole object.
         request = Request(method="GET", key=key, query=(("partNumber", "1"),), headers=build_if_match(etag))
         try:
@@ -182,7 +184,7 @@ class HttpBucket:
     async def put(
         self, key: str, body: Body, *, headers: ObjectHeaders = NO_HEADERS, precondition: Precondition = NO_CONDITION
     ) -> str:
-        async with self._conditional(key, precondition) as conditions:
+        async with self._enforce_precondition(key, precondition) as conditions:
             request_headers = {**headers_of(headers), **conditions}
             return await self._send(Request(method="PUT", key=key, headers=request_headers, streams=True), body)
 
@@ -205,6 +207,7 @@ class HttpBucket:
         return CompletedPart(number=number, etag=etag)
 
     async def parts(self, key: str, upload: str) -> tuple[CompletedPart, ...]:
+        """Lists all parts of a multipart upload."""
         parts: list[CompletedPart] = []
         after, more = 0, True
         while more:
@@ -230,7 +233,7 @@ class HttpBucket:
         )
         try:
             # A server that checks the conditions of PUT may still ignore them here.
-            async with self._conditional(key, precondition, check_first=True) as conditions:
+            async with self._enforce_precondition(key, precondition, check_first=True) as conditions:
                 answer = await self.executor.ask(replace(request, headers={**request.headers, **conditions}))
         except (NotFound, Conflict):
             # An earlier try may have completed it, and its answer was lost.
@@ -296,10 +299,11 @@ class HttpBucket:
         _ = await self.executor.execute(request)
 
     @asynccontextmanager
-    async def _conditional(
+    async def _enforce_precondition(
         self, key: str, precondition: Precondition, *, check_first: bool = False
     ) -> AsyncIterator[dict[str, str]]:
-        """Yields the headers for a write. A precondition that the server cannot test is checked here, just before.
+        """Yields the conditional headers for a write. If the server cannot enforce the precondition, this client checks
+        it just before the write.
 
         Raises Unavailable if the server refuses the form of the headers. The next try then uses another form.
         """
@@ -326,7 +330,7 @@ class HttpBucket:
             raise Unavailable("remote.condition_refused", f"the server rejects {feature}", hint="try again") from error
 
     async def _probe_features(self, key: str) -> Features:
-        """Probes the server's features next to `key`.
+        """Detects the server's features by writing a test object in the folder of `key`.
 
         A policy may allow this key but deny the probe's object. The features are then assumed.
         """
@@ -340,7 +344,10 @@ class HttpBucket:
         return ASSUMED - self._refused
 
     async def _is_absent(self, key: str) -> bool:
-        """Confirms with GET, because a 404 to HEAD may also mean a missing bucket, or come from a proxy."""
+        """Confirms with a GET that the key does not exist.
+
+        A 404 response to HEAD may also mean a missing bucket, or come from a proxy.
+        """
         try:
             (await self.executor.open(Request(method="GET", key=key, headers={"range": "bytes=0-0"}))).close()
         except DwError as error:

@@ -13,7 +13,7 @@ from dwd.base.frozen import frozen
 from dwd.objects.s3protocol.encoding import encode
 
 AWS_REGION = "us-east-1"
-"""The default region of other servers, and the one in which AWS can locate every bucket."""
+"""The default region for remote S3 servers. From this region, AWS can locate any bucket."""
 _PORTS = {"https": 443, "http": 80}
 _URL_CHARACTERS_MAX = 255
 
@@ -36,15 +36,18 @@ class ServerAddress:
         return replace(self, region=region)
 
     def url_parts(self, bucket: str) -> tuple[str, str]:
-        """Returns the scheme and host of a bucket, and the path before the key. No bucket means the server itself."""
-        scheme, host = self._host()
+        """Returns the bucket's origin (scheme and host) and the path that precedes object keys.
+
+        An empty `bucket` addresses the server itself.
+        """
+        scheme, host = self._get_scheme_and_host()
         if not bucket:
             return f"{scheme}://{host}", "/"
         if self.virtual_host or (self.is_aws and "." not in bucket):
             return f"{scheme}://{bucket}.{host}", "/"
         return f"{scheme}://{host}", f"/{encode(bucket)}/"
 
-    def _host(self) -> tuple[str, str]:
+    def _get_scheme_and_host(self) -> tuple[str, str]:
         if self.is_aws:
             suffix = "amazonaws.com.cn" if self.region.startswith("cn-") else "amazonaws.com"
             return "https", f"s3.{self.region}.{suffix}"
@@ -58,16 +61,16 @@ def check_endpoint(url: str) -> str:
         parts = urlsplit(url if "://" in url else f"https://{url}")
         port = parts.port
     except ValueError:
-        raise _bad_endpoint(url) from None
+        raise _invalid_endpoint_error(url) from None
     scheme, host = parts.scheme.lower(), (parts.hostname or "").lower()
     extra = parts.username or parts.password or parts.path.strip("/") or parts.query or parts.fragment
     if scheme not in _PORTS or not host or extra or not host.isascii() or len(url) > _URL_CHARACTERS_MAX:
-        raise _bad_endpoint(url)
+        raise _invalid_endpoint_error(url)
     host = f"[{host}]" if ":" in host else host
     return f"{scheme}://{host}" if port in {None, _PORTS[scheme]} else f"{scheme}://{host}:{port}"
 
 
-def _bad_endpoint(url: str) -> InvalidArgument:
+def _invalid_endpoint_error(url: str) -> InvalidArgument:
     return InvalidArgument(
         "remote.endpoint",
         f"{_strip_userinfo(url)[:100]!r} is not a valid S3 endpoint",

@@ -132,7 +132,7 @@ def _parse_versions(
 
 
 def _parse_size(version: Element) -> int:
-    """Returns -1 if the size is missing."""
+    """Returns a listed version's size, or -1 if it is missing."""
     size = parse_number(text_of(version, "Size") or "")
     return -1 if size is None else size
 

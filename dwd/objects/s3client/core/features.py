@@ -28,7 +28,7 @@ _PROBE_KEY = re.compile(rf"(?:^|/){re.escape(PROBE_NAME)}[0-9a-f]{{16}}\Z")
 
 
 def is_probe(key: str) -> bool:
-    """Returns whether an object was written by a probe, and so is not user data."""
+    """Returns whether the key names a test object from feature detection, and so is not user data."""
     return PROBE_NAME in key and _PROBE_KEY.search(key) is not None
 
 
