@@ -280,7 +280,7 @@ async def complete_upload(
 async def _check_content(
     context: Context, row: BucketRow, upload: UploadRow, parts: list[PartRow], customer_key: bytes, *, deadline: float
 ) -> None:
-    """Applies the bucket's rules and screening to the object that the parts would make."""
+    """Runs the bucket's validation rules and content screening on the object that the parts would form."""
     if (validator := await validator_for(context, row, deadline=deadline)) is not None:
         size = sum(part.size for part in parts)
         await validate_upload(context, validator, row, upload, size, parts[0].number, deadline=deadline)

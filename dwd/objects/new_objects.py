@@ -116,8 +116,8 @@ def _choose_owner(caller: Caller, rules: BucketRules, acl: AclSpec | None) -> st
 def _is_redundant_acl(acl: AclSpec, caller: Caller, bucket_owner: str) -> bool:
     """Returns whether the ACL only restates what applies in a bucket with ACLs disabled.
 
-    AWS refuses `private` in such a bucket, which breaks clients that always send it, such as rclone 1.60. It is accepted here from
-    the bucket's owner or a caller with policies.
+    AWS refuses `private` in such a bucket, which breaks clients that always send it, such as rclone 1.60. dwd accepts
+    it from the bucket's owner or a caller with policies.
     """
     may_say_private = caller.user == bucket_owner or caller.rights is not None
     return is_owner_full_control(acl, bucket_owner) or (acl.canned is Canned.PRIVATE and may_say_private)

@@ -148,7 +148,7 @@ class Objects(Uploads, Protocol):
         ...
 
     def is_minio_compatible(self, bucket: str) -> bool:
-        """Returns whether the bucket follows MinIO where that differs from AWS. The answer may be a moment old."""
+        """Returns whether the bucket follows MinIO where MinIO and AWS differ. The result may be slightly stale."""
         ...
 
     def known_document(self, bucket: str, kind: str) -> bytes:

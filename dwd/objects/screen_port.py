@@ -16,7 +16,7 @@ EDGE_BYTES = 32
 
 
 class Screen(Protocol):
-    """Checks writes for sensitive data. Its methods raise PermissionDenied to reject one."""
+    """Checks writes for sensitive data. Its methods raise PermissionDenied to reject a write."""
 
     def admit(self, bucket: str, key: str, headers: ObjectHeaders) -> bool:
         """Checks a new object by key and headers. Returns whether its bytes have to pass through `screened`."""
@@ -27,9 +27,15 @@ class Screen(Protocol):
         ...
 
     def screened(self, bucket: str, key: str, headers: ObjectHeaders, body: Body, *, part: bool = False) -> Body:
-        """Wraps the body so that forbidden content raises. Matches at the ends of a `part` are checked later."""
+        """Wraps the body so that reading forbidden content raises an error.
+
+        For a multipart `part`, matches at either end are checked later, by `admit_edges`.
+        """
         ...
 
     async def admit_edges(self, bucket: str, edges: AsyncIterator[bytes | None]) -> None:
-        """Checks the ends of an upload's parts, in order. None stands for the bytes between two ends of one part."""
+        """Checks for forbidden content at the boundaries between an upload's parts.
+
+        `edges` yields the first and last bytes of each part, in order. None marks the skipped middle of a part.
+        """
         ...

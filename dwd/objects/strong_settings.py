@@ -1,4 +1,7 @@
-"""Finds settings that a strong bucket cannot have, because they change or withhold objects without consensus."""
+"""Finds settings that a strongly consistent bucket cannot have.
+
+Such settings change or withhold objects without cross-region consensus.
+"""
 
 from __future__ import annotations
 

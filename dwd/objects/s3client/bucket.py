@@ -302,8 +302,7 @@ class HttpBucket:
     async def _enforce_precondition(
         self, key: str, precondition: Precondition, *, check_first: bool = False
     ) -> AsyncIterator[dict[str, str]]:
-        """Yields the conditional headers for a write. If the server cannot enforce the precondition, this client checks
-        it just before the write.
+        """Yields a write's conditional headers. If the server cannot enforce them, checks the precondition first.
 
         Raises Unavailable if the server refuses the form of the headers. The next try then uses another form.
         """
@@ -344,10 +343,7 @@ class HttpBucket:
         return ASSUMED - self._refused
 
     async def _is_absent(self, key: str) -> bool:
-        """Confirms with a GET that the key does not exist.
-
-        A 404 response to HEAD may also mean a missing bucket, or come from a proxy.
-        """
+        """Confirms with a GET that the key is absent. A 404 to HEAD may mean a missing bucket, or come from a proxy."""
         try:
             (await self.executor.open(Request(method="GET", key=key, headers={"range": "bytes=0-0"}))).close()
         except DwError as error:

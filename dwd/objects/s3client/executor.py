@@ -36,7 +36,7 @@ ANSWER_BYTES_MAX = 16 * MIB
 SLOW_PHASES = 30
 """The timeout multiplier for reading the response to a slow request."""
 DETOURS_MAX = 2
-"""How often one request may be repeated for another region or newer credentials."""
+"""How many times a request may be resent with a corrected region or renewed credentials."""
 
 _SUCCESS = frozenset({200, 201, 204, 206})
 
@@ -69,13 +69,16 @@ class RequestExecutor:
         self.version = ""
 
     def with_version(self, version: str) -> RequestExecutor:
-        """Returns an executor whose requests for objects name that version."""
+        """Returns an executor that adds `version` as the `versionId` of every object request."""
         executor = copy(self)
         executor.version = version
         return executor
 
     async def ask(self, request: Request) -> Answer:
-        """Sends the request with retries, and returns the whole response. Raises any error that it contains."""
+        """Sends the request with retries, and returns the whole response.
+
+        An error is raised even if it arrives in the body of a 200 response.
+        """
 
         async def attempt() -> Answer:
             return await self._read(await self._send_signed(request), SLOW_PHASES if request.slow else 1)
@@ -95,7 +98,7 @@ class RequestExecutor:
         return _require_empty_body(await self._read(await self._send_signed(request, body)))
 
     async def pause(self, failures: int) -> None:
-        """Waits before the next attempt, after that many failures."""
+        """Sleeps before a retry. The delay grows with the number of `failures`."""
         await asyncio.sleep(pause_seconds(failures, self._server.rng))
 
     async def insist(self, act: Callable[[], Awaitable[A]]) -> A:
@@ -111,7 +114,7 @@ class RequestExecutor:
             await self.pause(failures)
 
     async def _send_signed(self, request: Request, body: AsyncIterator[Buffer] | None = None) -> aiohttp.ClientResponse:
-        """Returns a successful response. Raises the error of any other."""
+        """Signs and sends the request, and returns the successful response. An error response is raised."""
         corrections = 0
         if self.version and request.key:
             request = replace(request, query=(*request.query, ("versionId", self.version)))
@@ -137,7 +140,7 @@ class RequestExecutor:
                 )
 
     async def _adapt_to_refusal(self, refused: Refusal, keys: Keys) -> bool:
-        """Returns whether to retry at once, because the region or the credentials have changed."""
+        """Corrects the region or renews the credentials after an error. Returns whether to retry at once."""
         if refused.region and refused.region != self._place.region:
             self._place = self._place.with_region(refused.region)
             return True

@@ -113,8 +113,10 @@ class RemoteBucket(Protocol):
     async def put(
         self, key: str, body: Body, *, headers: ObjectHeaders = NO_HEADERS, precondition: Precondition = NO_CONDITION
     ) -> str:
-        """Returns the new object's etag. It sends once; a caller that can recreate the body may retry after Busy,
-        Unavailable and OutcomeUnknown. Raises Conflict remote.changed, and whatever the body raises.
+        """Uploads an object without retrying, and returns its ETag.
+
+        A caller that can recreate the body may retry after Busy, Unavailable and OutcomeUnknown. Raises Conflict
+        remote.changed, and whatever the body raises.
         """
         ...
 

@@ -1,7 +1,7 @@
 """Finds out what a server supports, with one small object that is deleted afterwards.
 
 A real test is needed: Garage accepts conditions and ignores them, and Ceph 16 refuses an ETag in quotes.
-The result holds for one bucket, because Ceph 16 ignores conditions in those with versioning.
+The result holds for one bucket, because Ceph 16 ignores conditions in buckets with versioning.
 """
 
 from __future__ import annotations
@@ -72,13 +72,16 @@ class _Probe:
     async def run(self) -> Features:
         key = self._key
         # The first write is conditional because a bucket's policy may require that.
-        if await self._attempt(_build_put(key, {"if-none-match": "*"})) in {_Outcome.UNSUPPORTED, _Outcome.DENIED}:
+        if await self._try_request(_build_put(key, {"if-none-match": "*"})) in {_Outcome.UNSUPPORTED, _Outcome.DENIED}:
             await self._write(_build_put(key, {}))
         try:
             features = await self._probe_conditions()
             for feature, target, resource in ((Feature.TAGS, key, "tagging"), (Feature.OBJECT_LOCK, "", "object-lock")):
                 with suppress(DwError):  # these features are informational, so a failure must not block the write
-                    if await self._attempt(Request(method="GET", key=target, query=((resource, ""),))) is _Outcome.DONE:
+                    if (
+                        await self._try_request(Request(method="GET", key=target, query=((resource, ""),)))
+                        is _Outcome.DONE
+                    ):
                         features.add(feature)
             return frozenset(features)
         finally:
@@ -88,17 +91,17 @@ class _Probe:
 
     async def _probe_conditions(self) -> set[Feature]:
         key, features = self._key, set()
-        create = await self._attempt(_build_put(key, {"if-none-match": "*"}))
+        create = await self._try_request(_build_put(key, {"if-none-match": "*"}))
         if create is _Outcome.CONDITION_FAILED:
             features.add(Feature.IF_NONE_MATCH)
         elif create is _Outcome.DENIED:
             _ = (
                 await self._read_etag()
             )  # raises if the key has lost all its rights, which says nothing about the server
-        if await self._attempt(_build_put(key, {"if-match": quote_etag(_OTHER_ETAG)})) is _Outcome.CONDITION_FAILED:
+        if await self._try_request(_build_put(key, {"if-match": quote_etag(_OTHER_ETAG)})) is _Outcome.CONDITION_FAILED:
             etag = await self._read_etag()
             for feature, text in ((Feature.IF_MATCH, quote_etag(etag)), (Feature.IF_MATCH_UNQUOTED, etag)):
-                if await self._attempt(_build_put(key, {"if-match": text})) is _Outcome.DONE:
+                if await self._try_request(_build_put(key, {"if-match": text})) is _Outcome.DONE:
                     return features | {feature}
         return features
 
@@ -107,7 +110,7 @@ class _Probe:
             self._key, (await self._executor.ask(Request(method="HEAD", key=self._key))).headers
         ).etag
 
-    async def _attempt(self, request: Request) -> _Outcome:
+    async def _try_request(self, request: Request) -> _Outcome:
         try:
             _ = await (self._write(request) if request.method == "PUT" else self._executor.ask(request))
         except DwError as error:
@@ -126,7 +129,7 @@ class _Probe:
             self._versions.append(version)
 
     async def _delete(self) -> None:
-        """Deletes each version, or else the key. Retention or a missing permission may prevent both."""
+        """Deletes the test object by version id, or else by key. Retention or a missing permission may prevent both."""
         with suppress(DwError):
             for version in self._versions:
                 await self._executor.execute(Request(method="DELETE", key=self._key, query=(("versionId", version),)))

@@ -21,7 +21,10 @@ from dwd.net.http.http import acknowledged_bytes
 from dwd.runtime.silence import note_progress
 
 PROGRESS_BYTES = 4 * KIB
-"""Fewer bytes in one timeout period count as a stall. Even hundreds of connections sharing 1 Mbit/s each move more."""
+"""A request that transfers fewer bytes than this in one timeout period has stalled.
+
+Even with hundreds of connections sharing 1 Mbit/s, each connection transfers more.
+"""
 CHECKS_PER_PHASE = 30
 
 
@@ -54,16 +57,16 @@ class RequestTimer:
     def watch(self, connection: socket.socket) -> None:
         """Restarts the timeout whenever the server has acknowledged more bytes of this connection."""
         self._stop_checks()
-        self._check(connection, acknowledged_bytes(connection))
+        self._poll_progress(connection, acknowledged_bytes(connection))
 
-    def _check(self, connection: socket.socket, counted: int) -> None:
+    def _poll_progress(self, connection: socket.socket, counted: int) -> None:
         if (acknowledged := acknowledged_bytes(connection)) - counted >= PROGRESS_BYTES:
             counted = acknowledged
             note_progress()
             if self._timeout.when() is not None:
                 self.restart(1)
         pause = self._phase_seconds / CHECKS_PER_PHASE
-        self._next_check = self._loop.call_later(pause, self._check, connection, counted)
+        self._next_check = self._loop.call_later(pause, self._poll_progress, connection, counted)
 
     def _stop_checks(self) -> None:
         if self._next_check is not None:

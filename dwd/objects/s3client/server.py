@@ -134,7 +134,8 @@ async def _stream_with_timeout(
 def _open_socket(address: aiohttp.AddrInfoType) -> socket.socket:
     """Opens a socket with TCP_USER_TIMEOUT.
 
-    A closed transport keeps its socket until all bytes are sent, so the kernel must end one that nobody reads.
+    A closed transport keeps its socket until all bytes are sent. If the server stops reading, the kernel must therefore
+    end the connection.
     """
     sock = REACH.open_socket(address)
     if hasattr(socket, "TCP_USER_TIMEOUT"):

@@ -30,7 +30,7 @@ class SentBody:
         self._pieces: list[Buffer] | None = None
 
     async def digest(self) -> bytes:
-        """Returns the body's MD5. Call it before `chunks`, whose errors it also raises."""
+        """Computes the body's MD5, and must be called before `chunks`. Raises the same errors as `chunks`."""
         if isinstance(self._body, KnowsMd5):
             self._md5 = await self._body.md5()
             return self._md5
@@ -43,8 +43,10 @@ class SentBody:
         return self._md5
 
     async def chunks(self) -> AsyncIterator[Buffer]:
-        """Yields the body, but holds the last chunk back until it is verified, since the last byte makes a server store
-        the object. Raises what the body raises, and Corrupt if its length is not as declared.
+        """Yields the body, but withholds the last chunk until the whole body is verified.
+
+        The server would store the object as soon as the last byte arrives. Raises the body's own errors, and Corrupt if
+        its length is not as declared.
         """
         held: Buffer = b""
         try:
@@ -67,7 +69,7 @@ class SentBody:
             raise Corrupt("remote.body_length", f"the body had {self._sent} bytes, expected {self.length}")
 
     def check(self, etag: str, *, is_md5: bool) -> None:
-        """Raises Corrupt unless the server confirms these bytes."""
+        """Verifies the server's ETag against the data that was sent. Raises Corrupt if the upload is unconfirmed."""
         if not etag or self._sent != self.length:
             raise malformed_response("an upload was confirmed without an ETag, or before it was fully sent")
         if is_md5 and is_md5_etag(etag) and etag != self._md5.hex():

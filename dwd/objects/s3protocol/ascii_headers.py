@@ -22,7 +22,7 @@ _NOT_IN_FALLBACK = re.compile(r'[^ -~]|["\\%]')
 
 
 def ascii_header(name: str, value: str) -> str:
-    """Returns the value to send. ASCII stays unchanged, and user metadata becomes encoded words, as on AWS."""
+    """Converts a header value to ASCII. Non-ASCII user metadata becomes RFC 2047 encoded words, as on AWS."""
     if value.isascii():
         return value
     if name.lower() in _WITH_PARAMETERS:
@@ -34,7 +34,10 @@ def ascii_header(name: str, value: str) -> str:
 
 
 def _encode_parameter(names: set[str], parameter: re.Match[str]) -> str:
-    """Returns an ASCII fallback, followed by the extended form unless `names` has that already."""
+    """Encodes a non-ASCII header parameter as an ASCII fallback, followed by its `name*` form.
+
+    The `name*` form is omitted if it is already among the header's parameter `names`.
+    """
     separator, name, quoted, bare = parameter.groups()
     if parameter[0].isascii() or name.endswith("*"):
         return parameter[0]

@@ -14,7 +14,7 @@ from email.base64mime import header_encode
 from email.quoprimime import header_decode
 
 _WORD_BYTES = 45
-"""This gives 60 base64 characters plus 12 for delimiters, within RFC 2047's limit of 75."""
+"""The bytes per encoded word. They take 60 base64 characters and 12 delimiters, within RFC 2047's limit of 75."""
 _WORD = re.compile(r"=\?(utf-8|us-ascii)\?([bq])\?([!->@-~]*)\?=", re.IGNORECASE)
 
 

@@ -33,7 +33,7 @@ RUN_BYTES_MAX = 16 * KIB
 SLICE_BYTES = 4 * KIB
 """The bytes parsed between yields, which hold at most about a thousand elements."""
 _PROLOG = re.compile(rb"(?>\s+|<!--.*?-->|<\?.*?\?>)*+<[^!?]", re.DOTALL)
-"""Matches up to the root unless a DOCTYPE comes first. Anywhere else a DOCTYPE is not well-formed."""
+"""Matches the XML prolog up to the root element, unless it has a DOCTYPE. A later DOCTYPE is not well-formed."""
 _WIDE_STARTS = (
     ((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE), "utf-32"),
     ((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE), "utf-16"),
@@ -52,7 +52,7 @@ ROOT_ALIASES = {
     "ObjectLockLegalHold": "LegalHold",
     "ObjectLockRetention": "Retention",
 }
-"""Generated clients may name the root after its type in the API model."""
+"""Alternative root element names. Generated clients may name the root after its type in the API model."""
 _BOOLEANS = {
     *("BlockPublicAcls", "BlockPublicPolicy", "BucketKeyEnabled", "ExpiredObjectDeleteMarker", "IgnorePublicAcls"),
     *("Quiet", "RestrictPublicBuckets"),
@@ -204,7 +204,7 @@ def as_utf8(data: bytes) -> bytes:
 
 
 def canonical_value(name: str, text: str) -> str:
-    """Returns the usual spelling of the text of an element in TYPED. An invalid value stays invalid."""
+    """Normalizes the text of a boolean, integer or token element. An invalid value stays invalid."""
     text = text.strip(" \t\r\n")
     if name in _BOOLEANS:
         return {"1": "true", "0": "false"}.get(text, text.lower())

@@ -14,7 +14,10 @@ from collections.abc import Iterable
 from dwd.base.work import Work
 
 CHARACTERS_A_PIECE = 48 * 1_024
-"""The output between yields: about 250 typical rows or eight fully escaped ones, which take 1 to 2 ms."""
+"""The characters written between yields to the event loop.
+
+This is about 250 typical rows or eight fully escaped rows, which take 1 to 2 ms.
+"""
 DECLARATION = '<?xml version="1.0" encoding="UTF-8"?>\n'
 NAMESPACE = "http://s3.amazonaws.com/doc/2006-03-01/"
 

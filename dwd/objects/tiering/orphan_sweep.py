@@ -1,5 +1,5 @@
-"""Deletes orphans from remote tiers: blocks that were stored there, but never entered the metadata because a node died
-in between.
+"""Deletes orphaned blocks from remote tiers. A block is orphaned if a node died after uploading it but before recording
+it in the metadata.
 
 Once a day the leader of the control group lists each tier. A block is deleted if no shard has it in two checks that are
 the orphan grace period apart. A block that old can no longer get its first reference (dwd.meta.core.shard.blocks).
@@ -31,7 +31,7 @@ from dwd.runtime.worker import Progress
 AGAIN_SECONDS = 3600.0
 """The delay before a failed page is retried."""
 BLOCKS_PER_DAY = 5_000_000
-"""A pass over a larger tier takes several days."""
+"""The number of blocks checked per day. Scanning a larger tier takes several days."""
 _NAME = re.compile(r"[0-9a-f]{32}")
 _REMOVED = metrics.counter(
     "dwd.depots.orphans",
@@ -80,7 +80,7 @@ class TierSweep:
         name = f"tier-{hashlib.sha256(scheme.encode()).hexdigest()[:16]}"
         if due := await self._passes.read_due_note(name, _Suspects, ORPHAN_GRACE_SECONDS):
             note_id, suspects = due
-            await self._check_again(scheme, suspects)
+            await self._delete_confirmed_orphans(scheme, suspects)
             await self._passes.remove_note(name, note_id)
         elif current := await self._passes.resume(name, per_day=BLOCKS_PER_DAY):
             await self._sweep_page(scheme, name, current.cursor.decode())
@@ -102,7 +102,7 @@ class TierSweep:
                 await self._passes.add_note(pass_name, _Suspects(names=unowned, shard_ms=max(await self._read_times())))
         await self._passes.advance(pass_name, names[-1].encode(), len(names))
 
-    async def _check_again(self, scheme: str, suspects: _Suspects) -> None:
+    async def _delete_confirmed_orphans(self, scheme: str, suspects: _Suspects) -> None:
         if min(await self._read_times()) - suspects.shard_ms < ORPHAN_GRACE_SECONDS * 1000 * PROVEN_SHARE:
             return
         if orphans := await self._find_unowned(suspects.names):

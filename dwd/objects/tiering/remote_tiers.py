@@ -39,7 +39,10 @@ from dwd.runtime.files import Buffer
 from dwd.runtime.silence import limit_inactivity
 
 CALL_SECONDS_MAX = 20.0
-"""Short enough that clients get an error before they time out, and that queued work can proceed."""
+"""The timeout for a tier call to start moving data.
+
+It is short enough that clients get an error before they time out, and that queued work can proceed.
+"""
 SILENCE_SECONDS_MAX = 60.0
 """Once data is flowing, a call fails only after this long without progress."""
 LIST_SECONDS_MAX = 60.0
@@ -63,7 +66,7 @@ class RemoteTiers:
         self._deleted_keys = DeletedKeys(meta, clock, keys.keyring)
         self._recent_keys = RecentKeys(clock)
         self._tiers: dict[str, RemoteTier] = {}
-        """Parsed tiers by scheme. A scheme never changes its meaning, so entries never expire."""
+        """Parsed tiers by storage scheme name. A name always refers to the same tier, so entries never expire."""
         self.resting: dict[str, tuple[float, float]] = {}
         """Each scheme's back-off: when it ends (monotonic seconds), and its length."""
 
@@ -215,7 +218,10 @@ class RemoteTiers:
 
     @asynccontextmanager
     async def _guard_call(self, tier: RemoteTier, deadline: float) -> AsyncIterator[None]:
-        """Makes every error of the remote retryable, except for a lost block. Bytes must move by `deadline`."""
+        """Applies a stall timeout to a tier call, and makes every error retryable except for a lost block.
+
+        The first bytes must be transferred by `deadline`.
+        """
         try:
             async with limit_inactivity(SILENCE_SECONDS_MAX, first_seconds=deadline - self._clock.monotonic()):
                 yield

@@ -29,7 +29,10 @@ NAMES = frozenset({"remote", "there", "prefix", "here", "rate"})
 
 @frozen
 class BucketPair:
-    """`there` is the remote bucket and `here` the local one. `rate` is in bytes per second, or 0 for no limit."""
+    """The two buckets of a transfer: `there` is remote, and `here` is local.
+
+    `rate` is in bytes per second, or 0 for no limit.
+    """
 
     remote: str
     there: str
@@ -99,6 +102,7 @@ class BucketOpener:
         return remote, OwnVersions(self._context, self._objects, between.here)
 
     def rate(self, bytes_per_second: int) -> TokenBucket | None:
+        """Creates a rate limiter, or returns None if `bytes_per_second` is 0."""
         if not bytes_per_second:
             return None
         return TokenBucket(self.clock, rate=bytes_per_second, burst=max(bytes_per_second, MIB))

@@ -65,10 +65,10 @@ class MeteredBody:
 
 
 class Copier:
-    """Copies objects between two buckets. `passing` is awaited with each byte count, and may throttle.
+    """Copies objects between two buckets. The callback `passing` receives each chunk's size, and may throttle.
 
-    With `version`, both buckets are views of one version, whose metadata and lock are preserved. Its headers have `kms`
-    if the source encrypts it.
+    With `version`, both buckets are views of one version, whose metadata and lock are preserved. If the source version
+    is encrypted, `kms` is set in the headers passed to the target.
     """
 
     def __init__(
@@ -110,10 +110,10 @@ class Copier:
             await self._target.abort_upload(pending.key, pending.upload)
             del self._uploads[pending.name]
 
-    def _open_window(self) -> RequestWindow:
+    def _create_request_window(self) -> RequestWindow:
         return RequestWindow(least=PARTS_AT_ONCE, most=PARTS_AT_ONCE_MAX // max(1, len(self._uploads)))
 
-    def _name(self, key: str) -> str:
+    def _get_upload_name(self, key: str) -> str:
         return upload_name(key, self._version)
 
     def _build_headers(self, info: RemoteObject, listed: RemoteObject) -> ObjectHeaders:
@@ -159,7 +159,7 @@ class Copier:
         self, wanted: RemoteObject, part_bytes: int, precondition: Precondition, *, keeps_etag: bool
     ) -> bool:
         """Copies with a multipart upload. With `keeps_etag`, aborts and returns False if the ETag would differ."""
-        upload, parts = await self._begin(wanted, part_bytes)
+        upload, parts = await self._resume_or_begin_upload(wanted, part_bytes)
         spans = split_into_parts(wanted.size, part_bytes)
 
         async def copy_part(number: int) -> None:
@@ -169,7 +169,7 @@ class Copier:
                 parts[number] = await self._target.put_part(wanted.key, upload, number, body)
 
         numbers = range(1, len(spans) + 1)
-        await self._open_window().run((number for number in numbers if number not in parts), copy_part)
+        await self._create_request_window().run((number for number in numbers if number not in parts), copy_part)
         uploaded = [parts[number] for number in numbers]
         if not keeps_etag:
             await self._verify_parts(wanted, spans, uploaded)
@@ -177,16 +177,18 @@ class Copier:
             await self._abort(wanted.key, upload)
             return False
         etag = await self._target.complete_upload(wanted.key, upload, uploaded, precondition=precondition)
-        del self._uploads[self._name(wanted.key)]
+        del self._uploads[self._get_upload_name(wanted.key)]
         if isinstance(self._target, MayDropTags):
             info = await self._source.find(wanted.key)
             if info is not None and info.headers.tags:
                 await self._target.ensure_tags(wanted.key, info.headers.tags, etag=etag)
         return True
 
-    async def _begin(self, wanted: RemoteObject, part_bytes: int) -> tuple[str, dict[int, CompletedPart]]:
+    async def _resume_or_begin_upload(
+        self, wanted: RemoteObject, part_bytes: int
+    ) -> tuple[str, dict[int, CompletedPart]]:
         """Resumes or starts an upload. Returns its id and the parts already uploaded."""
-        saved = self._uploads.get(self._name(wanted.key))
+        saved = self._uploads.get(self._get_upload_name(wanted.key))
         if saved is not None and (saved.etag, saved.part_bytes) == (wanted.etag, part_bytes):
             try:
                 return saved.upload, {p.number: p for p in await self._target.parts(wanted.key, saved.upload)}
@@ -198,14 +200,14 @@ class Copier:
         if info is None:
             raise NotFound("remote.no_such_key", f"{wanted.key!r} was deleted")
         upload = await self._target.begin_upload(wanted.key, headers=self._build_headers(info, wanted))
-        self._uploads[self._name(wanted.key)] = OpenUpload(
+        self._uploads[self._get_upload_name(wanted.key)] = OpenUpload(
             key=wanted.key, etag=wanted.etag, upload=upload, part_bytes=part_bytes, version=self._version
         )
         return upload, {}
 
     async def _abort(self, key: str, upload: str) -> None:
         await self._target.abort_upload(key, upload)
-        _ = self._uploads.pop(self._name(key), None)
+        _ = self._uploads.pop(self._get_upload_name(key), None)
 
     async def _verify_parts(
         self, wanted: RemoteObject, spans: Sequence[ByteRange], parts: Sequence[CompletedPart]
@@ -220,7 +222,7 @@ class Copier:
                 raise Corrupt("transfer.read_twice", f"two reads of {wanted.key!r} returned different data")
 
         try:
-            await self._open_window().run(zip(spans, parts, strict=True), verify_part)
+            await self._create_request_window().run(zip(spans, parts, strict=True), verify_part)
         except Corrupt:
-            await self._abort(wanted.key, self._uploads[self._name(wanted.key)].upload)
+            await self._abort(wanted.key, self._uploads[self._get_upload_name(wanted.key)].upload)
             raise

@@ -21,7 +21,10 @@ from dwd.objects.transfer.sweep import Sweep
 
 ARGUMENTS = frozenset({"from", "to", "rate"})
 OBJECTS_AT_ONCE = 32
-"""Higher than for imports, because no other server bears the load and small objects share commits."""
+"""The number of concurrent copies.
+
+It is higher than for imports, because no other server bears the load and small objects share commits.
+"""
 
 
 @frozen
@@ -70,24 +73,24 @@ class CopyKind:
         if job.step_name == COUNT:
             await count_all(job, await self._places.own(spec.source.bucket, spec.source.prefix), "")
         else:
-            _ = await (await self._sweep(job, spec)).run()
+            _ = await (await self._create_sweep(job, spec)).run()
 
     async def verify(self, job: RunningJob) -> None:
-        """Sweeps again until both sides match. Raises Conflict if some object could not be copied."""
+        """Repeats the copy until source and target match. Raises Conflict if some object could not be copied."""
         spec = parse_copy_spec(job.arguments)
-        await sweep_until_equal(job, await self._sweep(job, spec), str(spec.target))
+        await sweep_until_equal(job, await self._create_sweep(job, spec), str(spec.target))
 
     async def cancelled(self, job: RunningJob) -> None:
         """Aborts incomplete uploads, and keeps the objects that were copied."""
         if job.step_name == COUNT:
             return
         try:
-            sweep = await self._sweep(job, parse_copy_spec(job.arguments))
+            sweep = await self._create_sweep(job, parse_copy_spec(job.arguments))
         except NotFound:
             return
         await sweep.abort_uploads()
 
-    async def _sweep(self, job: RunningJob, spec: CopySpec) -> Sweep:
+    async def _create_sweep(self, job: RunningJob, spec: CopySpec) -> Sweep:
         return Sweep(
             job,
             await self._places.own(spec.source.bucket, spec.source.prefix),

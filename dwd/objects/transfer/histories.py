@@ -13,7 +13,7 @@ from dwd.objects.transfer.lookup import ASKED_AT_ONCE, PAGES_MAX
 from dwd.runtime.concurrency import for_each_concurrent
 
 KEY_PAGE_VERSIONS = 100
-"""The page size for a single key. The rest of that page is wasted."""
+"""The page size when listing one key's versions. It is small, because entries for other keys are discarded."""
 
 
 class HasKey(Protocol):
@@ -37,7 +37,10 @@ class VersionLister(Protocol[V_co]):
 
 
 async def read_next_keys(lister: VersionLister[V], *, prefix: str, after: str) -> dict[str, list[V]]:
-    """Returns the next keys with their versions, or none at the end. Lists stop at IMPORTED_VERSIONS_MAX + 1."""
+    """Lists the keys that follow `after`, each with its versions. The result is empty at the end of the listing.
+
+    At most IMPORTED_VERSIONS_MAX + 1 versions are kept per key, so that callers can detect a key with too many.
+    """
     by_key: dict[str, list[V]] = {}
     async with aclosing(lister.pages(prefix=prefix, after=after, limit=LIST_PAGE_MAX)) as pages:
         async for page in pages:

@@ -42,7 +42,7 @@ class ImportKind:
         self._places = places
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
-        pair, replaces_newer = self._read(arguments)
+        pair, replaces_newer = self._parse_arguments(arguments)
         _ = await self._places.here(pair)
         versions, deletes = read_flag(arguments, VERSIONS), read_flag(arguments, DELETE)
         if deletes and not versions:
@@ -69,18 +69,18 @@ class ImportKind:
         )
 
     async def run(self, job: RunningJob) -> None:
-        pair, _ = self._read(job.arguments)
+        pair, _ = self._parse_arguments(job.arguments)
         if job.step_name != COUNT:
-            _ = await (await self._sweep(job, pair)).run()
+            _ = await (await self._create_sweep(job, pair)).run()
         elif read_flag(job.arguments, VERSIONS):
             await count_all_versions(job, (await self._places.open_versions(pair))[0], pair.prefix)
         else:
             await count_all(job, await self._places.there(pair), pair.prefix)
 
     async def verify(self, job: RunningJob) -> None:
-        """Sweeps again until both sides match. Raises Conflict if some object could not be copied."""
-        pair, _ = self._read(job.arguments)
-        sweep = await self._sweep(job, pair, verifies=True)
+        """Repeats the copy until source and target match. Raises Conflict if some object could not be copied."""
+        pair, _ = self._parse_arguments(job.arguments)
+        sweep = await self._create_sweep(job, pair, verifies=True)
         must_settle = read_flag(job.arguments, DELETE) or read_flag(job.arguments, IN_USE)
         try:
             await sweep_until_equal(job, sweep, pair.here, must_settle=must_settle)
@@ -93,14 +93,14 @@ class ImportKind:
         """Aborts incomplete uploads, and keeps the objects that were copied."""
         if job.step_name == COUNT:
             return
-        pair, _ = self._read(job.arguments)
+        pair, _ = self._parse_arguments(job.arguments)
         try:
-            sweep = await self._sweep(job, pair)
+            sweep = await self._create_sweep(job, pair)
         except NotFound:
             return
         await sweep.abort_uploads()
 
-    def _read(self, arguments: Mapping[str, str]) -> tuple[BucketPair, bool]:
+    def _parse_arguments(self, arguments: Mapping[str, str]) -> tuple[BucketPair, bool]:
         """Returns the two buckets, and whether newer objects are replaced too. Raises InvalidArgument."""
         spec = arguments.get(REPLACE, OLDER)
         if spec not in {OLDER, ALL}:
@@ -108,8 +108,8 @@ class ImportKind:
         known = frozenset({REPLACE, VERSIONS, DELETE, IN_USE, BEST_EFFORT})
         return read_pair(self.name, arguments, known), spec == ALL
 
-    async def _sweep(self, job: RunningJob, between: BucketPair, *, verifies: bool = False) -> Sweep:
-        _, replaces_newer = self._read(job.arguments)
+    async def _create_sweep(self, job: RunningJob, between: BucketPair, *, verifies: bool = False) -> Sweep:
+        _, replaces_newer = self._parse_arguments(job.arguments)
         if read_flag(job.arguments, VERSIONS):
             deletes, sides = read_flag(job.arguments, DELETE), await self._places.open_versions(between)
             options = VersionOptions(
@@ -141,10 +141,10 @@ async def sweep_until_equal(job: RunningJob, sweep: Sweep, target: str, *, must_
     if must_settle and tally.applied:
         message = f"the source is still being written to: {counted(tally.applied, sweep.noun)} changed in the last pass"
         raise Conflict("transfer.source_changing", message, hint="stop its writers, and run the command again")
-    _conclude(job, target, tally, sweep.noun)
+    _record_summary(job, target, tally, sweep.noun)
 
 
-def _conclude(job: RunningJob, target: str, tally: SweepProgress, noun: str) -> None:
+def _record_summary(job: RunningJob, target: str, tally: SweepProgress, noun: str) -> None:
     """Records the job's summary. Raises Conflict if some objects were not copied."""
     failures = "; ".join(f"{failure.key!r}: {failure.why}" for failure in tally.troubles)
     if failed := tally.failed:

@@ -11,7 +11,10 @@ from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.runtime.concurrency import for_each_concurrent
 
 PAGES_MAX = 3
-"""The most pages read to match one page of the other side. The remaining keys are looked up one by one."""
+"""The most listing pages read to find one page of keys in the other bucket.
+
+The remaining keys are looked up one by one.
+"""
 ASKED_AT_ONCE = 16
 
 

@@ -172,7 +172,7 @@ class MirrorKind:
         if status.next_ms or not status.began_ms:
             tally = status.tally.next_sweep() if status.began_ms else status.tally
             status = replace(status, tally=tally, began_ms=self._now(), next_ms=0)
-        tally = await self._sweep(job, spec, status)
+        tally = await self._run_sweep(job, spec, status)
         return MirrorStatus(
             tally=tally,
             began_ms=status.began_ms,
@@ -180,15 +180,17 @@ class MirrorKind:
             next_ms=max(self._now() + 1, status.began_ms + spec.every_seconds * 1_000),
         )
 
-    async def _sweep(self, job: RunningJob, spec: MirrorSpec, status: MirrorStatus) -> SweepProgress:
-        def cursor(tally: SweepProgress) -> bytes:
+    async def _run_sweep(self, job: RunningJob, spec: MirrorSpec, status: MirrorStatus) -> SweepProgress:
+        def encode_cursor(tally: SweepProgress) -> bytes:
             return encode_status(replace(status, tally=tally))
 
         prefix, rate = spec.between.prefix, self._places.rate(spec.between.rate)
         if spec.versions:
             options = VersionOptions(prefix=prefix, replaces_newer=True, deletes=spec.deletes)
             sides = await self._places.open_versions(spec.between)
-            return await VersionSweep(job, sides, status.tally, options, rate=rate, cursor=cursor, is_mirror=True).run()
+            return await VersionSweep(
+                job, sides, status.tally, options, rate=rate, cursor=encode_cursor, is_mirror=True
+            ).run()
         source, target = await self._open_buckets(spec)
         sweep = Sweep(
             job,
@@ -198,7 +200,7 @@ class MirrorKind:
             prefix=prefix,
             replaces_newer=True,
             rate=rate,
-            cursor=cursor,
+            cursor=encode_cursor,
             is_mirror=True,
         )
         tally = await sweep.run()

@@ -84,13 +84,15 @@ class OwnVersions:
     async def set_tags(self, row: ObjectRow, tags: Mapping[str, str]) -> None:
         """Replaces an imported version's tags. Raises Conflict if a client has overwritten it."""
 
-        def change(headers: ObjectHeaders) -> ObjectHeaders:
+        def replace_tags(headers: ObjectHeaders) -> ObjectHeaders:
             if headers.origin != decode_headers(row.headers).origin:
                 raise Conflict("transfer.written_here", "it was written here meanwhile")
             return replace(headers, tags=tags)
 
         target = self._context, TRANSFER, self._name, row.key
-        _ = await versions.update_headers(*target, change, version=local_version_id(row), deadline=self._new_deadline())
+        _ = await versions.update_headers(
+            *target, replace_tags, version=local_version_id(row), deadline=self._new_deadline()
+        )
 
     async def set_lock(self, row: ObjectRow, retention: Lock | None, *, hold: bool | None) -> None:
         """Sets a version's retention and legal hold. None leaves a setting unchanged."""

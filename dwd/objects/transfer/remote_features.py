@@ -15,7 +15,7 @@ from dwd.meta.core.control.rows import RemoteRow
 from dwd.objects.s3client.core.features import Feature, Features
 
 VERSION = 19
-"""Remotes are probed from this active version on."""
+"""The minimum control group version at which the features of remotes are probed."""
 SAVE_SECONDS = 10.0
 
 
@@ -25,7 +25,9 @@ class StoredFeatures:
     def __init__(self, meta: MetaClient, clock: Clock, row: RemoteRow, bucket: str) -> None:
         self.lock = asyncio.Lock()
         self.row = row
-        self._setting = f"{_prefix(row.name)}{bucket}/"  # a name that ends in .123 would belong to a region
+        self._setting = (
+            f"{_build_setting_prefix(row.name)}{bucket}/"  # a name that ends in .123 would belong to a region
+        )
         self._meta = meta
         self._clock = clock
         self._known: Features | None = None
@@ -43,7 +45,7 @@ class StoredFeatures:
 
 def feature_settings(topology: Topology, remote: str) -> dict[str, str]:
     """Returns a remote's stored probe results by setting name."""
-    return {row.name: row.value for row in topology.settings if row.name.startswith(_prefix(remote))}
+    return {row.name: row.value for row in topology.settings if row.name.startswith(_build_setting_prefix(remote))}
 
 
 def features_of(topology: Topology, row: RemoteRow) -> Features | None:
@@ -56,7 +58,7 @@ def features_of(topology: Topology, row: RemoteRow) -> Features | None:
     return probed[0].intersection(*probed) if probed else None
 
 
-def _prefix(remote: str) -> str:
+def _build_setting_prefix(remote: str) -> str:
     return f"remote.features.{remote}:"
 
 

@@ -68,7 +68,7 @@ class Remotes:
         return await run_in_steps(read_bucket_names(answer.document))
 
     async def probe(self, remote: str, bucket: str, folder: str) -> None:
-        """Finds out what a remote supports, unless that is known. It writes below `folder`."""
+        """Detects a remote bucket's features by writing a test object under `folder`, unless they are already known."""
         _ = await (await self.bucket(remote, bucket)).features(folder)
 
     def row(self, remote: str) -> RemoteRow:

@@ -65,7 +65,10 @@ async def count_versions(source: HttpVersions, target: OwnVersions, prefix: str)
 
 
 async def count_all_versions(job: RunningJob, source: HttpVersions, prefix: str) -> None:
-    """Works like `count_all`. A key that spans pages may be undercounted, which affects only the progress shown."""
+    """Counts the bytes of all source versions as a resumable job step.
+
+    A key that spans pages may be undercounted, which affects only the progress shown.
+    """
     count = Count(**json.loads(job.cursor)) if job.cursor else Count()
     async with aclosing(source.pages(prefix=prefix, after=count.after, limit=LIST_PAGE_MAX)) as pages:
         async for page in pages:
@@ -75,7 +78,7 @@ async def count_all_versions(job: RunningJob, source: HttpVersions, prefix: str)
 
 
 async def count_all(job: RunningJob, bucket: RemoteBucket, prefix: str) -> None:
-    """Counts the job's total as one of its steps, resuming where an earlier runner stopped."""
+    """Counts the bytes of all source objects as a job step. Resumes from the job's saved cursor."""
     count = Count(**json.loads(job.cursor)) if job.cursor else Count()
     async with aclosing(bucket.pages(prefix=prefix, after=count.after)) as pages:
         async for page in pages:

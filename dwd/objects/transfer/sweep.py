@@ -71,9 +71,12 @@ class Due:
 
 
 class Sweep:
-    """Copies one bucket to another for a job. `replaces_newer` also overwrites objects that are newer in the target.
-    `rate` counts bytes, and `cursor` is how the job stores the progress. With `is_mirror`, later sweeps follow, so
-    only an outage stops this one, and unfinished uploads are kept. `at_once` fixes the number of parallel copies.
+    """One pass that copies missing and changed objects from one bucket to another.
+
+    `replaces_newer` also overwrites objects that are newer in the target. `rate` limits bytes per second. `cursor`
+    encodes the progress for the job to store. `at_once` fixes the number of parallel copies.
+
+    With `is_mirror`, more passes follow. Only an outage then stops the pass, and unfinished uploads are kept.
     """
 
     noun = "object"
@@ -192,7 +195,7 @@ class Sweep:
         return lost
 
     async def _find_still_listed(self, keys: set[str]) -> set[str]:
-        """Returns the keys that the source still lists. Only the others were really deleted."""
+        """Returns those of `keys` that the source still lists, and that therefore were not really deleted."""
         page = await first_page(self._source, prefix=self._prefix, after=self.tally.after) if keys else ()
         listed = keys & {entry.key for entry in page}
 
@@ -218,7 +221,7 @@ class Sweep:
                 except DwError as error:  # a mirror replaces a copy that cannot be read
                     if not self._is_mirror or is_outage(error):
                         raise
-                    await self._require_both_sides(source.key)
+                    await self._require_buckets_listable(source.key)
             if verdict is SyncAction.SAME:
                 continue
             if target is not None and not self._replaces_newer and target.modified_unix_ms >= source.modified_unix_ms:
@@ -235,7 +238,8 @@ class Sweep:
         return True
 
     async def _attempt(self, key: str, act: Callable[[], Awaitable[bool]], version: str = "") -> FailedObject | bool:
-        """Retries `act` and returns its result, a FailedObject, or False if the source key is gone.
+        """Runs `act` for one object, with retries, and returns its result. Returns a FailedObject if the object must be
+        skipped, or False if the source key is gone.
 
         Raises errors that affect other objects too.
         """
@@ -254,10 +258,10 @@ class Sweep:
                 if error.code in _CREDENTIAL_CODES:
                     raise Unavailable(error.code, error.message, hint=error.hint) from error
                 if error.retryable and self._may_skip(error):
-                    await self._require_both_sides(key)
+                    await self._require_buckets_listable(key)
                 if tries == TRIES or not (error.retryable or isinstance(error, Corrupt)):
                     if self._may_skip(error):
-                        return self._skip(key, version, error)
+                        return self._record_skipped_object(key, version, error)
                     error.message = mask_card_numbers(f"{key!r}: {error.message}")
                     raise
             await self._job.wait(float(tries))
@@ -267,12 +271,12 @@ class Sweep:
             return True
         return self._is_mirror and not is_outage(error)
 
-    async def _require_both_sides(self, key: str) -> None:
+    async def _require_buckets_listable(self, key: str) -> None:
         """Raises if either bucket cannot be listed, because the failure is then not specific to the object."""
         for bucket in (self._source, self._target):
             _ = await first_page(bucket, prefix=key, after="")
 
-    def _skip(self, key: str, version: str, error: DwError) -> FailedObject:
+    def _record_skipped_object(self, key: str, version: str, error: DwError) -> FailedObject:
         job = job_name(self._job.id)
         _log.warning("cannot transfer an object", job=job, key=key, version=version, error=str(error))
         failure = FailedObject(key=key, why=error.message)

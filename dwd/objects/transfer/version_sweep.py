@@ -104,7 +104,7 @@ class VersionSweep(Sweep):
             plan_key(rows, local[key]) for key, rows in page.items() if self._check_version_count(key, rows, local[key])
         ]
         planned, is_versioned = [copy for plan in plans for copy in plan], await self._own.keeps_versions()
-        newer = [copy for copy in planned if self._must_keep(copy, is_versioned=is_versioned)]
+        newer = [copy for copy in planned if self._must_keep_target(copy, is_versioned=is_versioned)]
         self._failures += [FailedObject(key=copy.source.key, why=KEPT_NEWER) for copy in newer]
         latest, skipped = {id(plan[0]) for plan in plans}, set(map(id, newer))
         for plan in plans:
@@ -144,26 +144,29 @@ class VersionSweep(Sweep):
             self._failures.append(FailedObject(key=key, why=f"it has over {IMPORTED_VERSIONS_MAX:,} versions"))
         return fits
 
-    def _must_keep(self, copy: VersionCopy, *, is_versioned: bool) -> bool:
+    def _must_keep_target(self, copy: VersionCopy, *, is_versioned: bool) -> bool:
         """Returns whether a client has written a newer null version that must not be replaced."""
-        if (row := copy.there) is None or not _is_native(row) or self._is_final:
+        if (row := copy.there) is None or not _is_client_write(row) or self._is_final:
             return False
         return _is_later(row, copy) and (is_versioned or self._options.in_use or not self._replaces_newer)
 
     def _reject_conflicts(
         self, missing: Sequence[VersionCopy], rows: Sequence[ObjectRow], *, is_versioned: bool
     ) -> list[VersionCopy]:
-        """Reports and returns a key's versions that would replace or hide protected data. Inputs are newest first."""
+        """Finds a key's missing versions whose import would replace or hide protected local data.
+
+        Records them as failures and returns them. `missing` and `rows` must be ordered newest first.
+        """
         refused: list[VersionCopy] = []
         in_use = self._options.in_use
         for copy in missing:
-            if (row := copy.there) is not None and _is_native(row):
+            if (row := copy.there) is not None and _is_client_write(row):
                 why = WRITTEN_TWICE if is_versioned or in_use or self._is_final else ""
                 why = WRITTEN_HERE if why and _is_later(row, copy) else why
             elif in_use and copy.source.marker and row is not None and not row.marker:
                 why = DELETED_THERE
             else:
-                is_hiding = rows and _is_native(rows[0]) and copy.origin.stamp > rows[0].modified
+                is_hiding = rows and _is_client_write(rows[0]) and copy.origin.stamp > rows[0].modified
                 is_latest_refused = refused and refused[0].source.latest
                 why = WRITTEN_TWICE if is_hiding and (in_use or is_latest_refused) else ""
             if why:
@@ -175,7 +178,7 @@ class VersionSweep(Sweep):
     async def _apply_to_all(
         self, copies: Sequence[VersionCopy], act: Callable[[VersionCopy], Awaitable[bool]]
     ) -> list[VersionCopy]:
-        """Runs `act` on each copy and records failures. Returns the copies for which it changed something."""
+        """Runs `act` on each planned copy and records failures. Returns the copies for which `act` made a change."""
         changed = []
 
         async def apply(copy: VersionCopy) -> None:
@@ -243,7 +246,7 @@ class VersionSweep(Sweep):
             if gone and not await read_next_keys(self._remote, prefix=prefix, after=""):
                 raise empty_source_error()
             if self._options.verifies:
-                own = (row for rows in page.values() for row in rows if _is_native(row))
+                own = (row for rows in page.values() for row in rows if _is_client_write(row))
                 own = (row for row in own if (row.key, row.modified) not in self._reported)
                 self._failures += [_build_failure(row, WRITTEN_HERE) for row in own]
             await for_each_concurrent(gone, self._delete, at_once=VERSIONS_AT_ONCE)
@@ -272,12 +275,15 @@ class VersionSweep(Sweep):
             self.tally = replace(self.tally, deleted=self.tally.deleted + 1, changed=self.tally.changed + 1)
 
     def _flush_failures(self, *, counted: int = 0) -> SweepProgress:
-        """Returns the progress with pending failures added. `counted` of them are already in `kept` or `changed`."""
+        """Returns the progress with the pending failures added.
+
+        `counted` is the number of those failures that the `kept` or `changed` counter already includes.
+        """
         troubles, self._failures = self._failures, []
         return replace(self.tally.with_failures(troubles), refused=self.tally.refused + len(troubles) - counted)
 
 
-def _is_native(row: ObjectRow | None) -> bool:
+def _is_client_write(row: ObjectRow | None) -> bool:
     """Returns whether a client wrote the version here, as opposed to an import."""
     return row is not None and origin_of(row.headers, row.modified) is None
 

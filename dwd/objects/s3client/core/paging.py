@@ -8,11 +8,11 @@ from __future__ import annotations
 from dwd.objects.s3client.core.answers import malformed_response
 
 EMPTY_PAGES_MAX = 1_000
-"""A server may send empty pages in a row while it skips delete markers."""
+"""The limit on consecutive empty pages. A server may send some while it skips delete markers."""
 
 
 class LoopGuard:
-    """Follows the pages of one listing. `start` is the entry after which the listing begins."""
+    """Detects a paginated listing that repeats itself. `start` is the entry after which the listing begins."""
 
     def __init__(self, start: object = None) -> None:
         self._previous = self._checkpoint = start

@@ -26,7 +26,7 @@ from dwd.base.work import finish
 from dwd.objects.s3protocol.xml_read import Element, parse_document, texts_of
 
 DOCUMENT_BYTES_MAX = 64 * 1024
-"""Real error documents are smaller than this."""
+"""The size limit for an error response body. Real S3 error documents are smaller."""
 TEXT_CHARACTERS_MAX = 200
 
 _KINDS: Mapping[str, tuple[type[DwError], str, str]] = {

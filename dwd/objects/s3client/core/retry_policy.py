@@ -25,7 +25,7 @@ def should_retry(error: DwError) -> bool:
 
 
 def pause_seconds(failures: int, rng: Rng) -> float:
-    """Returns the delay after that many consecutive failures."""
+    """Returns a random retry delay that grows exponentially with the number of consecutive failures."""
     return rng.uniform(0.0, backoff.exponential(failures, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX))
 
 

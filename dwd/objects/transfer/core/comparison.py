@@ -56,8 +56,9 @@ def compare_head(source: RemoteObject, copy: RemoteObject | None) -> SyncAction:
 def is_newer(there: RemoteObject, source: RemoteObject) -> bool:
     """Returns whether the target object, given by its HEAD response, was written after the source.
 
-    A copy is stamped later and by another clock, so it is given its source's age. Tools that keep metadata may
-    have changed it since. If the etags are inconclusive, MODIFIED decides, which some tools (s3fs) set.
+    A copy's own timestamp is later and comes from another clock, so an unchanged copy counts as being as old as its
+    source. However, a tool may have edited the copy and kept its metadata. If the ETags cannot show that, the `mtime`
+    metadata decides, which some tools (s3fs) set.
     """
     source_etag = there.headers.user.get(SOURCE_ETAG)
     if source_etag == there.etag:
@@ -73,14 +74,15 @@ def _has_digest(info: RemoteObject) -> bool:
 
 
 def _parse_mtime_ms(seconds: str) -> int:
-    """Returns 0 for an invalid time."""
+    """Converts `mtime` metadata from seconds to Unix milliseconds. Returns 0 for an invalid time."""
     whole, _, fraction = seconds.partition(".")
     return 1_000 * (parse_number(whole) or 0) + (parse_number(fraction[:3].ljust(3, "0")) or 0)
 
 
 def copied_headers(source: RemoteObject, *, modified_unix_ms: int) -> ObjectHeaders:
-    """Returns the source's headers, plus its etag and modification time. Additions that do not fit are left out, the
-    time first.
+    """Returns the headers for a copy: the source's headers, with its ETag and modification time as user metadata.
+
+    An addition that exceeds the metadata size limit is left out. The ETag takes priority over the time.
     """
     headers = source.headers
     user = dict(headers.user)

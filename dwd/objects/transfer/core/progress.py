@@ -69,7 +69,10 @@ class SweepProgress:
     deleted: int = 0
     trouble_count: int = 0
     refused: int = 0
-    """The number of failures that `changed` excludes because no copy was attempted. Only version imports have any."""
+    """The number of failures for which no copy was attempted.
+
+    These occur only when versions are imported, and are not counted in `changed`.
+    """
     troubles: tuple[FailedObject, ...] = ()
     uploads: tuple[OpenUpload, ...] = ()
 
@@ -107,7 +110,10 @@ class SweepProgress:
         return replace(self, troubles=named, trouble_count=self.trouble_count + len(added))
 
     def with_uploads(self, begun: Iterable[OpenUpload]) -> SweepProgress:
-        """Returns a copy with these open uploads. The next runner restarts any that is not recorded."""
+        """Returns the progress with these open uploads recorded, as far as they fit.
+
+        A node that takes over the job restarts any upload that is not recorded.
+        """
         return replace(self, uploads=_truncate_rows(tuple(begun), UPLOADS_BYTES_MAX))
 
 

@@ -1,7 +1,7 @@
-"""Decides which versions of a key are to be copied, and at which stamps.
+"""Decides which versions of a key to copy, and which timestamp each copy gets.
 
-A version's stamp is the time that its server lists. Servers list seconds or milliseconds, so versions of the same time
-get consecutive stamps, the oldest first.
+A copy gets the time that the source server lists. Servers list only seconds or milliseconds, so versions with the same
+time get consecutive timestamps, the oldest first.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ def _is_copy(row: ObjectRow, source: ListedVersion) -> bool:
 
 
 def _parse_dwd_stamp(version: str) -> int:
-    """Returns the stamp if the ID is that of another dwd cluster, and otherwise 0."""
+    """Returns the timestamp in a version ID that another dwd cluster generated, or 0 for any other ID."""
     with suppress(InvalidArgument):
         return 0 if version == NULL else parse_version(version)
     return 0
