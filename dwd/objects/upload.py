@@ -50,11 +50,11 @@ A = TypeVar("A")
 
 WRITES_AHEAD = 2
 STAGE_EVERY_BLOCKS = 32
-"""The most block rows in one command. Earlier blocks are staged in the shard during the upload."""
+"""The most block rows in one command. Earlier blocks are staged: recorded in the shard during the upload."""
 STAGE_SECONDS = 15.0
-"""Blocks are also staged at this age. A shard rejects old blocks, and those whose layout has been retired."""
+"""Blocks are also staged at this age, because a shard rejects old blocks and blocks with a retired layout."""
 PARTIAL_BLOCK_SECONDS = 3_600.0
-"""A partial block is written at this age, because a staged list that does not grow is taken to be abandoned."""
+"""A partial block is written at this age, because an upload that stops staging blocks counts as abandoned."""
 HASH_INLINE_BYTES_MAX = 64 * 1024
 """Up to this size, hashing costs less than handing the data to another thread."""
 _PLAIN = metrics.counter(
@@ -70,8 +70,8 @@ _STORED = metrics.counter(
 
 @dataclass(slots=True, kw_only=True)
 class Stored:
-    """The result of storing a body. `inline` holds a small body's data. Otherwise, `blocks` holds the rows that follow
-    those in the staged list, whose id is `staged` (0 if there is none).
+    """The result of storing a body. `inline` holds a small body's data. Otherwise, `staged` is the id of the block list
+    already recorded in the shard (or 0), and `blocks` holds the remaining blocks.
     """
 
     size: int = 0
@@ -109,7 +109,7 @@ class Upload:
         deadline: float,
     ) -> None:
         """`packer` is called once, before the first block. `inline` lets small bodies skip blocks. A `batcher` lets
-        them share one, and requires `commit`. `short_blocks` allows writing partial blocks early.
+        small bodies share a block, and requires `commit`. `short_blocks` allows writing partial blocks early.
         """
         self._context = context
         self._row, self._key, self._storage_class = target.row, target.key, target.storage_class
@@ -160,7 +160,7 @@ class Upload:
         return self.stored
 
     async def _read_inline(self, body: Body) -> Stored:
-        """Reads a body that is known to need no blocks, and so no tasks."""
+        """Reads a body that is small enough to be stored inline. No block writes are started."""
         data = b"".join([chunk async for chunk in body.chunks()])
         self.deadline += self._context.clock.monotonic() - self._written_at
         await self._hash(data)
@@ -176,7 +176,7 @@ class Upload:
                 del chunk  # a joined block has its own copy, and no budget counts this one
                 while blocks:
                     await self._write(blocks.pop(0), tasks)
-                if self._short_blocks and chunker.buffered_bytes and not self._hold_partial(chunker.buffered_bytes):
+                if self._short_blocks and chunker.buffered_bytes and not self._reserve_partial(chunker.buffered_bytes):
                     await self._write(chunker.rest(), tasks)
                 if self._writing and not chunker.buffered_bytes and self._context.budgets.is_writing_busy():
                     _ = await self._writing[-1]  # it stays queued, or no block would be staged by age
@@ -194,7 +194,7 @@ class Upload:
         self.stored.etag = (self._verified_md5 or self._md5.digest()).hex()
 
     async def _receive(self, chunks: AsyncIterator[Buffer], tasks: asyncio.TaskGroup) -> Buffer | None:
-        """Returns the next chunk, or None at the end. Blocks that become due during the wait are staged meanwhile."""
+        """Returns the next chunk, or None at the end. Blocks that reach STAGE_SECONDS during the wait are staged."""
         self._waiting_since, timer = self._context.clock.monotonic(), None
         if self._writing:
             seconds = self._unstaged_since + STAGE_SECONDS - self._waiting_since
@@ -218,7 +218,7 @@ class Upload:
         except RuntimeError:  # a write has just failed, so the group takes no more tasks
             staging.close()
 
-    def _hold_partial(self, size: int) -> bool:
+    def _reserve_partial(self, size: int) -> bool:
         """Reserves memory for the partial block. Returns False if the block must be written now."""
         if self._context.clock.monotonic() - self._written_at >= PARTIAL_BLOCK_SECONDS:
             return False
@@ -315,7 +315,7 @@ class Upload:
         await self._stage(len(self.stored.blocks))
 
     async def _stage(self, count: int) -> None:
-        """Stages the first `count` finished blocks. The shard owns them once proposed, unless that certainly failed."""
+        """Records the first `count` written blocks in the shard, which owns them unless that definitely fails."""
         list_id = self.stored.staged = self.stored.staged or self._context.meta.random_id()
         batch, position = tuple(self.stored.blocks[:count]), self.stored.staged_blocks
         del self.stored.blocks[:count]
@@ -341,7 +341,7 @@ class Upload:
         self.stored.staged_blocks += len(batch)
 
     async def commit_or_discard(self, proposing: Awaitable[Receipt]) -> Receipt:
-        """Awaits the command that references the blocks. Discards them if it definitely had no effect."""
+        """Awaits the command that references the blocks. If the command definitely failed, discards the blocks."""
         try:
             return await proposing
         except DwError as error:
@@ -350,7 +350,7 @@ class Upload:
             raise
 
     async def commit(self, proposing: Callable[[], Awaitable[Receipt]]) -> Receipt:
-        """Works like `commit_or_discard`. If the shared block is closed, rewrites the body alone and proposes again."""
+        """Works like `commit_or_discard`. If the shared block is closed, retries with an unshared block."""
         bundled, member = self._bundled, self.stored.member
         try:
             return await self.commit_or_discard(proposing())

@@ -51,7 +51,10 @@ class Body(Protocol):
 
 
 def get_verified_md5(body: Body) -> bytes | None:
-    """Returns the body's `verified_md5`, if it has one. The body's `chunks` raises unless the data has that MD5."""
+    """Returns the MD5 against which the body verifies itself, or None.
+
+    The caller can trust this digest, because reading the body raises an error if the data does not match.
+    """
     return getattr(body, "verified_md5", None)
 
 

@@ -123,7 +123,7 @@ class ObjectHeaders:
 
 
 def inherit_headers(source: ObjectHeaders) -> ObjectHeaders:
-    """Returns the headers that a copy inherits by default. They never mark it as imported."""
+    """Returns the headers that a copy inherits by default. Markers left by an import are removed."""
     user = {name: value for name, value in source.user.items() if name != SOURCE_ETAG}
     return replace(
         source, user=user, storage_class="", access="", lock=None, restored_until_ms=0, kms=None, origin=None
@@ -221,7 +221,10 @@ class ListRequest:
 
 @frozen
 class ListPage:
-    """Objects and common prefixes, each in UTF-8 byte order. `next_after` is the greatest of both when truncated."""
+    """A page of objects and common prefixes, each in UTF-8 byte order.
+
+    If the page is truncated, `next_after` is its greatest key or prefix.
+    """
 
     objects: tuple[ObjectInfo, ...]
     prefixes: tuple[str, ...]

@@ -19,7 +19,7 @@ from dwd.objects.core.names import parse_version
 
 ID_CHARACTERS_MAX = 1_024
 NO_VERSION = LATEST + 1
-"""A stamp that no version has."""
+"""An internal version id that matches no version."""
 _FOREIGN_ID = re.compile(r"[A-Za-z0-9._+/=-]{31,}")
 
 

@@ -116,7 +116,7 @@ async def delete_version(
     if (has_retention := retention_classes(context.meta.view, access.row).has_retention_or_hold) and row is None:
         row = await read_row()
 
-    def command(current: BucketRow) -> DeleteVersion:
+    def build_command(current: BucketRow) -> DeleteVersion:
         classes = retention_classes(context.meta.view, current)
         if classes.has_retention_or_hold and not has_retention:
             raise rules_changed_error(bucket)
@@ -131,7 +131,7 @@ async def delete_version(
             expected_stamp=expected_stamp,
         )
 
-    receipt = await propose(context, access.row, command, deadline=deadline)
+    receipt = await propose(context, access.row, build_command, deadline=deadline)
     await end_write(majority, name)
     return Deletion(existed=receipt.existed, version=version, marker=receipt.more)
 

@@ -37,11 +37,11 @@ def screen_body(context: Context, bucket: str, key: str, headers: ObjectHeaders,
 
 
 def screen_part_body(context: Context, upload: UploadRow, body: Body) -> Body:
-    """Works like `screen_body`, for a part."""
+    """Wraps a part's body so that it is scanned for sensitive data while being stored."""
     if context.screen is None:
         return body
     headers = decode_headers(upload.headers)
-    return context.screen.screened(upload.bucket, upload.key, headers, body, part=_can_be_read(upload))
+    return context.screen.screened(upload.bucket, upload.key, headers, body, part=_is_readable_without_key(upload))
 
 
 async def screen_edges(
@@ -53,13 +53,13 @@ async def screen_edges(
     *,
     deadline: float,
 ) -> None:
-    """Checks the boundaries between parts. An upload that fails is aborted, so that nothing of it stays.
+    """Scans the boundaries between parts for sensitive data. A rejected upload is aborted, which frees its parts.
 
     Raises PermissionDenied; NotFound objects.no_such_upload; InvalidArgument objects.customer_key_needed.
     """
     if not is_screened(context, bucket.name, upload.key, decode_headers(upload.headers)):
         return
-    if customer_key or _can_be_read(upload):
+    if customer_key or _is_readable_without_key(upload):
         await _check_edges(
             context, bucket, upload, _read_edges(context, bucket, upload, parts, customer_key, deadline), deadline
         )
@@ -85,7 +85,7 @@ async def screen_neighbours(
     """
     read = partial(read_part, context, bucket, upload, customer_key=customer_key, deadline=deadline)
 
-    async def edges(left: PartRow, right: PartRow) -> AsyncIterator[bytes | None]:
+    async def read_edges(left: PartRow, right: PartRow) -> AsyncIterator[bytes | None]:
         yield None
         yield await read(left.number, max(0, left.size - EDGE_BYTES), EDGE_BYTES)
         yield await read(right.number, 0, EDGE_BYTES)
@@ -94,7 +94,7 @@ async def screen_neighbours(
 
     for left, right in pairwise(parts):
         if left.number + 1 == right.number:
-            await _check_edges(context, bucket, upload, edges(left, right), deadline)
+            await _check_edges(context, bucket, upload, read_edges(left, right), deadline)
 
 
 async def _check_edges(
@@ -165,6 +165,9 @@ async def _read_edges(
                 yield edge
 
 
-def _can_be_read(upload: UploadRow) -> bool:
-    """Returns False for SSE-C uploads, because the client need not send its key on completion."""
+def _is_readable_without_key(upload: UploadRow) -> bool:
+    """Returns whether the cluster can read the upload's parts on its own.
+
+    It cannot for SSE-C, because the client need not send its key on completion.
+    """
     return object_encryption(upload.sealing).mode is not EncryptionMode.CUSTOMER_KEY

@@ -74,7 +74,10 @@ class _Mallinfo2(ctypes.Structure):
 
 
 def choose_arenas(cores: float) -> int:
-    """Returns the number of heaps. Threads that share one reuse each other's memory, but wait for its lock."""
+    """Returns the number of malloc arenas to use.
+
+    Threads that share an arena reuse each other's memory, but contend for its lock.
+    """
     return max(1, min(ARENAS_MAX, int(cores) // CORES_PER_ARENA))
 
 
@@ -158,20 +161,20 @@ class TrimWorker:
 
     async def work(self) -> Progress:
         now = self._clock.monotonic()
-        await self._follow_demand(now)
+        await self._adapt_to_demand(now)
         holes_bytes_max = HOLES_BYTES_MAX if self._pooling_until is None else self._pool_bytes
         if self._is_burst_over(now):
-            await self._collect()
+            await self._collect_garbage()
         elif now - self._collected_at >= COLLECT_SECONDS:
             self._collected_at = now
             if resident_bytes(os.getpid()) > self._resident_bytes + GROWTH_BYTES:
-                await self._collect()
+                await self._collect_garbage()
         elif self._info is not None and holes_bytes(self._info()) > holes_bytes_max:
             # ctypes releases the GIL: only threads that allocate from the same heap wait, for a few milliseconds.
             await asyncio.to_thread(_trim, TRIMMED_FROM_BYTES)
         return Progress.IDLE
 
-    async def _follow_demand(self, now: float) -> None:
+    async def _adapt_to_demand(self, now: float) -> None:
         """Keeps freed memory while large buffers are in demand. Releases it afterwards, even if the process is busy."""
         is_in_demand = DEMAND.total_bytes - self._demand_bytes > DEMAND_BYTES_PER_SECOND * (now - self._looked_at)
         self._looked_at, self._demand_bytes = now, DEMAND.total_bytes
@@ -190,7 +193,7 @@ class TrimWorker:
         self._quiet_since, self._cpu_seconds = now, cpu_seconds
         return not is_busy and resident_bytes(os.getpid()) > self._settled_bytes + BURST_BYTES
 
-    async def _collect(self) -> None:
+    async def _collect_garbage(self) -> None:
         gc.collect()
         await asyncio.to_thread(_trim_all_heaps)
         self._resident_bytes = self._settled_bytes = resident_bytes(os.getpid())

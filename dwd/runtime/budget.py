@@ -23,7 +23,7 @@ from dwd.base.errors import Busy
 
 WAITING_MAX = 4_096
 LEND_SECONDS = 2.0
-"""After stalling this long, a holder lends its bytes so that they no longer block others."""
+"""After a holder has stalled this long, others may use the bytes that it reserved."""
 LATE_SECONDS = 0.02
 """The event loop counts as overloaded if a waiter resumes this long after its grant."""
 
@@ -62,7 +62,10 @@ class Lease:
 
 
 class _Lender:
-    """Lends overdue leases. One timer serves them all, because nearly all are released in time."""
+    """Makes the bytes of stalled leases available to others.
+
+    One timer serves all leases, because nearly all are released in time.
+    """
 
     def __init__(self) -> None:
         self.due: dict[Lease, float] = {}
@@ -90,7 +93,7 @@ class _Lender:
 
 
 class _Holding:
-    """The context manager of `ByteBudget.hold`. A generator-based one would cost as much as the lease."""
+    """The context manager of `ByteBudget.hold`. It is a class, because a generator would double a lease's cost."""
 
     __slots__ = ("_arguments", "_lease")
 
@@ -142,7 +145,7 @@ class ByteBudget:
 
     @property
     def used(self) -> int:
-        """Bytes held, without those that were lent."""
+        """The reserved bytes, excluding those that stalled holders have lent to others."""
         return self._used
 
     @property
@@ -194,7 +197,7 @@ class ByteBudget:
     def hold(
         self, size: int, *, deadline: float, line: Hashable = None, lend_after: float | None = None
     ) -> AbstractAsyncContextManager[None, None]:
-        """Reserves bytes for the duration of the context, and lends them after `lend_after` seconds."""
+        """Reserves bytes for the duration of the context. After `lend_after` seconds, others may use them too."""
         return _Holding((self, size, deadline, line, lend_after))
 
     def lend(self, size: int, line: Hashable) -> bool:
@@ -219,7 +222,7 @@ class ByteBudget:
         waiter = _Waiter(size, turn)
         self._lines.setdefault(line, deque()).append(waiter)
         self._waiting += 1
-        self._admit()
+        self._admit_waiters()
         if turn.done():
             return
         try:
@@ -229,23 +232,23 @@ class ByteBudget:
             if turn.done() and not turn.cancelled():
                 self._release(size, line)  # the grant raced with the timeout or cancellation
             else:
-                self._forget(waiter, line)
+                self._cancel_waiter(waiter, line)
             if isinstance(error, TimeoutError):
                 raise Busy("budget.no_turn", f"{self._name}: timed out in the queue", hint="retry later") from error
             raise
-        self._adapt(self._clock.monotonic() - granted_at)
+        self._adapt_limit(self._clock.monotonic() - granted_at)
 
-    def _adapt(self, late_seconds: float) -> None:
+    def _adapt_limit(self, late_seconds: float) -> None:
         if late_seconds >= LATE_SECONDS:
             self._window = max(self._window_min, self._window // 2)
         elif self._window < self._limit:
             self._window = min(self._limit, self._window + max(1, self._limit // 32))
-            self._admit()
+            self._admit_waiters()
 
-    def _forget(self, waiter: _Waiter, line: Hashable) -> None:
+    def _cancel_waiter(self, waiter: _Waiter, line: Hashable) -> None:
         if waiter in self._lines.get(line, ()):
             self._drop(waiter, line)
-        self._admit()
+        self._admit_waiters()
 
     def _drop(self, waiter: _Waiter, line: Hashable) -> None:
         queue = self._lines[line]
@@ -258,7 +261,7 @@ class ByteBudget:
         return (not self._used or self._used + size <= self._window) and self._is_within_share(size, line)
 
     def _is_within_share(self, size: int, line: Hashable) -> bool:
-        """Returns whether the line may take `size` more bytes under its own limit."""
+        """Returns whether the queue `line` may reserve `size` more bytes under the per-queue limit."""
         held = self._held.get(line, 0)
         return not held or held + size <= self._of_one_max
 
@@ -275,9 +278,9 @@ class ByteBudget:
         else:
             del self._held[line]
         if self._waiting:
-            self._admit()
+            self._admit_waiters()
 
-    def _admit(self) -> None:
+    def _admit_waiters(self) -> None:
         """Grants requests round robin until one does not fit. Lines at their own limit are skipped."""
         while (entry := self._find_next_line()) is not None:
             line, queue = entry

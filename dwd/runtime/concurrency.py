@@ -19,7 +19,10 @@ R = TypeVar("R")
 
 
 async def fan_out(targets: Iterable[A], ask: Callable[[A], Awaitable[R]], *, at_once: int = FAN_OUT_MAX) -> dict[A, R]:
-    """Calls `ask` for all targets concurrently. Returns the results in order, omitting those that raise DwError."""
+    """Calls `ask` for all targets concurrently, and returns the results by target, in order.
+
+    Targets whose call raises DwError are omitted.
+    """
 
     async def attempt(target: A) -> tuple[A, R] | None:
         try:
@@ -47,14 +50,14 @@ async def for_each_concurrent(items: Iterable[A], act: Callable[[A], Awaitable[N
     """Awaits `act` for each item. The first failure cancels the others, and is raised unchanged."""
     remaining = iter(items)
 
-    async def worker() -> None:
+    async def process_items() -> None:
         for item in remaining:
             await act(item)
 
     try:
         async with asyncio.TaskGroup() as tasks:
             for _ in range(at_once):
-                _ = tasks.create_task(worker())
+                _ = tasks.create_task(process_items())
     except BaseExceptionGroup as group:
         raise first_error(group) from group
 

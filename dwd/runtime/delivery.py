@@ -47,7 +47,10 @@ def start_rounds(
     name: str,
     due_by: float = math.inf,
 ) -> None:
-    """Starts a delivery task for each idle target that is due by `due_by`. By default, `deliver` must check that."""
+    """Starts a delivery task for each idle target whose backoff ends by `due_by`.
+
+    Without `due_by`, every idle target is started, and `deliver` must check the backoff itself.
+    """
     for target, destination in targets:
         if destination.due <= due_by and (destination.task is None or destination.task.done()):
             destination.task = tasks.spawn(deliver(target, destination), name=name)

@@ -93,4 +93,4 @@ class Reserve:
 
 
 RESERVED = Reserve()
-"""The reserve of this process; empty until a daemon asks it to hold some."""
+"""The spare file descriptors of this process. The reserve is empty until the daemon calls `resize`."""

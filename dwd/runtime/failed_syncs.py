@@ -61,5 +61,8 @@ def raise_checkpoint_errors(connection: apsw.Connection, pages: int = CHECKPOINT
 
 
 def skip_closing_checkpoint(connection: apsw.Connection) -> None:
-    """Keeps the connection from checkpointing and removing the WAL when it closes. Errors there go unreported."""
+    """Stops the connection from checkpointing and removing the WAL when it closes.
+
+    SQLite would not report errors from that checkpoint.
+    """
     connection.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)

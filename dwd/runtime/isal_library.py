@@ -18,9 +18,9 @@ TRIALS = 8
 
 
 def load_isal(*functions: str) -> ctypes.CDLL | None:
-    """Returns pyeclib's ISA-L or else the system's, if it has all these functions.
+    """Loads the ISA-L library from pyeclib, or else from the system. Returns None unless it has all `functions`.
 
-    The system's is left to the dynamic loader, because `ctypes.util.find_library` would run the C compiler.
+    The dynamic loader locates the system library, because `ctypes.util.find_library` would run the C compiler.
     """
     spec = find_spec("pyeclib")
     bundled = Path(spec.origin).parent.parent.glob("pyeclib.libs/libisal*.so*") if spec and spec.origin else ()
@@ -35,7 +35,10 @@ def load_isal(*functions: str) -> ctypes.CDLL | None:
 
 
 def load_crc32c() -> checksum.Routine | None:
-    """Returns ISA-L's CRC32C routine, or None. It holds the GIL, because reacquiring that takes longer than a call."""
+    """Returns ISA-L's CRC32C routine, or None.
+
+    The routine keeps the GIL, because reacquiring the GIL would take longer than the call itself.
+    """
     if (library := load_isal("crc32_iscsi")) is None:
         return None
     prototype = ctypes.PYFUNCTYPE(ctypes.c_uint32, ctypes.c_void_p, ctypes.c_int, ctypes.c_uint32)
@@ -44,7 +47,7 @@ def load_crc32c() -> checksum.Routine | None:
 
 
 def choose_crc32c() -> None:
-    """Installs ISA-L's routine if it is there, gives the right value and is faster."""
+    """Switches to ISA-L's CRC32C if it is available, correct on a sample and faster than the default."""
     if (isal := load_crc32c()) is None:
         return
     sample = memoryview(bytes(range(256)) * (checksum.PIECE_BYTES // 256))

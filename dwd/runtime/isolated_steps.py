@@ -42,7 +42,7 @@ class _Target(Destination):
 
 
 class IsolatedSteps(Generic[T]):
-    """The steps of one worker. Closing `tasks` cancels those that continue in the background."""
+    """Runs one worker's steps in a separate task per target. Closing `tasks` cancels unfinished steps."""
 
     def __init__(self, tasks: Tasks | None = None) -> None:
         # Steps hand their errors to `run`, so no task fails.
@@ -54,10 +54,10 @@ class IsolatedSteps(Generic[T]):
         return state is not None and state.task is not None and not state.task.done()
 
     async def run(self, targets: Collection[T], step: Callable[[T], Awaitable[bool | None]]) -> Progress:
-        """Starts `step` for each target that is free, and waits for those that have been quick so far.
+        """Starts `step` for each target with no step running, and waits for the targets that have been fast so far.
 
-        A step returns whether it has more to do, or None if it wants to be called every time. The result is THROTTLED
-        if only unfinished or resting steps remain. A step's error is raised once, and then its target backs off alone.
+        A step returns whether it has more to do, or None to be called on every run. The result is THROTTLED if only
+        unfinished or paused steps remain. A step's error is raised once, and then only its target backs off.
         """
         now = asyncio.get_running_loop().time()
         self._targets = {
@@ -69,8 +69,8 @@ class IsolatedSteps(Generic[T]):
         all_fail = all(state.pause_seconds for state in states.values())  # then the worker's runner backs off
         for target, state in states.items():
             if state.task is None and state.error is None and (all_fail or state.due <= now):
-                state.task = self._tasks.spawn(_take_step(state, target, step), name="step")
-        await _wait_for_quick(states.values())
+                state.task = self._tasks.spawn(_run_step(state, target, step), name="step")
+        await _wait_for_fast_steps(states.values())
         _raise_errors(states.values())
         if any(state.has_more and state.task is None and state.due <= now for state in states.values()):
             return Progress.BUSY
@@ -82,7 +82,7 @@ class IsolatedSteps(Generic[T]):
         return Progress.IDLE
 
 
-async def _take_step(state: _Target, target: T, step: Callable[[T], Awaitable[bool | None]]) -> None:
+async def _run_step(state: _Target, target: T, step: Callable[[T], Awaitable[bool | None]]) -> None:
     loop = asyncio.get_running_loop()
     began, state.has_more = loop.time(), False
     try:
@@ -101,7 +101,7 @@ async def _take_step(state: _Target, target: T, step: Callable[[T], Awaitable[bo
         state.is_slow = state.ended_at - began >= WAIT_SECONDS
 
 
-async def _wait_for_quick(states: Collection[_Target]) -> None:
+async def _wait_for_fast_steps(states: Collection[_Target]) -> None:
     """Waits up to WAIT_SECONDS for the fast targets, or for the slow ones if there are no others."""
     awaited = [state for state in states if not state.is_slow] or states
     running = {state.task: state for state in awaited if state.task}

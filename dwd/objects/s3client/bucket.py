@@ -207,7 +207,6 @@ class HttpBucket:
         return CompletedPart(number=number, etag=etag)
 
     async def parts(self, key: str, upload: str) -> tuple[CompletedPart, ...]:
-        """Lists all parts of a multipart upload."""
         parts: list[CompletedPart] = []
         after, more = 0, True
         while more:

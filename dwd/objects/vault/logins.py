@@ -34,7 +34,10 @@ REFUSALS_MAX = 3
 """After this many secret IDs of one role were refused, only the one that last worked is tried."""
 CLAIM_SECONDS, POLL_SECONDS, WAIT_SECONDS = 15, 0.2, 60
 REUSE_SECONDS = 30
-"""The minimum age before a token is replaced, since Vault reports expiry and missing permissions alike."""
+"""The minimum age at which a rejected token is replaced.
+
+Vault returns the same error for an expired token and for a missing permission.
+"""
 
 
 @frozen
@@ -76,7 +79,7 @@ class SharedLogins:
             return transit.secret
         async with self._lock_role(transit) as role:
             while role.token in {"", rejected}:
-                await self._read(transit, role)
+                await self._reload_state(transit, role)
                 is_new = self._is_within(role.state.issued_unix_ms, role.state.reuse_seconds)
                 if role.token and (role.token != rejected or is_new):
                     break
@@ -88,13 +91,13 @@ class SharedLogins:
     async def log_in(self, transit: Transit) -> None:
         """Logs in with an operator's secret ID at once, ignoring earlier refusals. Raises Unavailable."""
         async with self._lock_role(transit) as role:
-            await self._read(transit, role)
+            await self._reload_state(transit, role)
             while not await self._try_login(transit, role):
-                await self._read(transit, role)
+                await self._reload_state(transit, role)
 
     async def remove_unused(self, used: Iterable[Transit]) -> None:
         """Forgets the tokens of roles that are not in `used`. Those tokens then expire."""
-        names = set(map(_name_role, used))
+        names = set(map(_build_role_name, used))
         for record in self._records.read_local(self._meta.view):
             changed_unix_ms = max(
                 record.value.claimed_unix_ms, record.value.issued_unix_ms, record.value.refused_unix_ms
@@ -104,7 +107,7 @@ class SharedLogins:
 
     @asynccontextmanager
     async def _lock_role(self, transit: Transit) -> AsyncIterator[_Role]:
-        role = self._roles[_name_role(transit)]
+        role = self._roles[_build_role_name(transit)]
         try:
             async with asyncio.timeout(WAIT_SECONDS), role.lock:
                 yield role
@@ -123,7 +126,7 @@ class SharedLogins:
         """Claims the login and performs it. Returns False, after a short wait, if another process is logging in."""
         state, secret, now = replace(role.state, claimed_unix_ms=0), _digest(transit.secret), self._clock.unix_ms
         is_claimed = self._is_within(role.state.claimed_unix_ms, CLAIM_SECONDS)
-        if is_claimed or not await self._write(transit, role, replace(state, claimed_unix_ms=now())):
+        if is_claimed or not await self._save_state(transit, role, replace(state, claimed_unix_ms=now())):
             await asyncio.sleep(POLL_SECONDS)
             return False
         others = tuple(digest for digest in self._list_refused(state) if digest != secret)[-REFUSALS_MAX:]
@@ -134,26 +137,30 @@ class SharedLogins:
                 role.state = replace(state, refused=(*others, secret), refused_unix_ms=now(), refusal=error.message)
             else:
                 role.state = replace(state, failed_unix_ms=now(), failure=error.message)
-            _ = await self._write(transit, role, role.state)
+            _ = await self._save_state(transit, role, role.state)
             raise
         replaced, role.token, reuse = role.token, token, min(REUSE_SECONDS, seconds // 2)
         role.state = replace(state, issued_unix_ms=now(), reuse_seconds=reuse, accepted=secret, refused=others)
-        _ = await self._write(transit, role, role.state)
+        _ = await self._save_state(transit, role, role.state)
         if replaced:
             await vault.revoke_token(transit, replaced)
         return True
 
-    async def _read(self, transit: Transit, role: _Role) -> None:
+    async def _reload_state(self, transit: Transit, role: _Role) -> None:
         """Reloads the role's state if its record has changed. Otherwise, unsaved local state is kept."""
         with suppress(DwError):
-            if (record := await self._find_record(_name_role(transit), role.revision)) is None:
+            if (record := await self._find_record(_build_role_name(transit), role.revision)) is None:
                 role.revision = ABSENT
             elif record.revision != role.revision:
                 role.state, role.revision = record.value, record.revision
                 role.token = self._records.secret(record).decode()
 
     async def _find_record(self, name: str, seen_revision: int) -> Kept[LoginState] | None:
-        """Reads the record. Without a quorum, returns the local copy if newer than `seen_revision`, or else raises."""
+        """Reads the login record from the control group.
+
+        If the read fails, returns the local copy provided that it is newer than `seen_revision`. Otherwise, raises the
+        error.
+        """
         try:
             return await self._records.find(name)
         except DwError:
@@ -162,13 +169,13 @@ class SharedLogins:
                     return record
             raise
 
-    async def _write(self, transit: Transit, role: _Role, state: LoginState) -> bool:
+    async def _save_state(self, transit: Transit, role: _Role, state: LoginState) -> bool:
         """Saves the state, and returns False only if another process wrote first.
 
         Raises Unavailable if a claim cannot be saved, unless the control group is full.
         """
         try:
-            await self._put_record(_name_role(transit), role, state)
+            await self._put_record(_build_role_name(transit), role, state)
         except DwError as error:
             if isinstance(error, Conflict) and error.code == "meta.record_changed":
                 return False
@@ -207,7 +214,7 @@ def _is_full(error: DwError) -> bool:
     return isinstance(error, NoSpace) or error.code == "meta.records"
 
 
-def _name_role(transit: Transit) -> str:
+def _build_role_name(transit: Transit) -> str:
     return _digest(f"{transit.address} {transit.namespace} {transit.auth_mount} {transit.role_id}")
 
 

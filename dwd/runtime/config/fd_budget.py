@@ -7,7 +7,10 @@ from dwd.base.frozen import frozen
 
 @frozen
 class FdBudget:
-    """`limit` is the process's descriptor limit, and `needed` is the total that the settings require."""
+    """The file descriptors allotted to each subsystem.
+
+    `limit` is the process's descriptor limit, and `needed` is the total that the settings require.
+    """
 
     limit: int
     needed: int

@@ -99,7 +99,7 @@ class Appender:
             self._begin_segment()
         if self._opening_due:
             self._write_opening()
-        positions = self._put(frames)
+        positions = self._write_batch(frames)
         self.policy.committed(notes)
         return positions
 
@@ -125,7 +125,7 @@ class Appender:
             with contextlib.suppress(StorageFailed):
                 self._file.close()
 
-    def _put(self, frames: Sequence[Frame]) -> list[Position]:
+    def _write_batch(self, frames: Sequence[Frame]) -> list[Position]:
         file = self._require_file()
         buffers, positions, size = encode_batch(
             pad_to_sector(frames, self._sector_bytes),
@@ -250,7 +250,7 @@ class Appender:
     def _write_opening(self) -> None:
         frames = self.policy.opening(self._segment)
         if frames:
-            self._put(frames)
+            self._write_batch(frames)
         self._opening_due = False
 
     def _require_file(self) -> File:

@@ -32,9 +32,9 @@ from dwd.runtime.files import Buffer
 
 BATCH_ALIGNMENT = 512
 SECTOR_BYTES = 4096
-"""The physical sector of most disks. The page cache writes no less, even to a disk with smaller sectors."""
+"""The physical sector size of most disks. The page cache writes at least this much, even to smaller sectors."""
 PADDING_KIND = 4
-"""All releases skip a last frame of this kind, both in volumes and in the Raft log."""
+"""The frame kind for padding. All releases skip such a last frame, both in volumes and in the Raft log."""
 FRAME_BYTES_MAX = 6 * MIB
 """The largest payload. It fits a fragment of a full block, with its header."""
 BATCH_BYTES_MAX = 32 * MIB
@@ -138,7 +138,7 @@ def encode_batch(
         end += length
     table = b"".join(headers)
     head = _BATCH.pack(sequence, end - offset, len(frames))
-    start = _seed_batch(seed, offset)
+    start = _compute_batch_seed(seed, offset)
     head += _BATCH_CRC.pack(crc32c(table, crc32c(head, start)))
     buffers[0] = head + _BATCH_CRC.pack(crc32c(head, start)) + table
     padding = align_up(end) - end
@@ -170,7 +170,9 @@ def decode_fixed_header(head: Buffer, *, offset: int, seed: int) -> BatchShape |
         return None
     (crc,) = _BATCH_CRC.unpack_from(head, _BATCH.size)
     (stated,) = _BATCH_CRC.unpack_from(head, _BATCH.size + _BATCH_CRC.size)
-    if stated != crc32c(bytes(memoryview(head)[: BATCH_HEADER_BYTES - _BATCH_CRC.size]), _seed_batch(seed, offset)):
+    if stated != crc32c(
+        bytes(memoryview(head)[: BATCH_HEADER_BYTES - _BATCH_CRC.size]), _compute_batch_seed(seed, offset)
+    ):
         return None
     return BatchShape(sequence=sequence, length=length, frames=count, crc32c=crc)
 
@@ -181,7 +183,7 @@ def decode_head(shape: BatchShape, head: Buffer, *, segment: int, offset: int, s
     if len(view) < shape.head_bytes:
         return None
     table = bytes(view[BATCH_HEADER_BYTES:])
-    if shape.crc32c != crc32c(table, crc32c(bytes(view[: _BATCH.size]), _seed_batch(seed, offset))):
+    if shape.crc32c != crc32c(table, crc32c(bytes(view[: _BATCH.size]), _compute_batch_seed(seed, offset))):
         return None
     frames: list[FrameHeader] = []
     end = offset + shape.head_bytes
@@ -194,5 +196,5 @@ def decode_head(shape: BatchShape, head: Buffer, *, segment: int, offset: int, s
     return BatchHead(sequence=shape.sequence, offset=offset, end=align_up(end), frames=tuple(frames))
 
 
-def _seed_batch(seed: int, offset: int) -> int:
+def _compute_batch_seed(seed: int, offset: int) -> int:
     return crc32c(offset.to_bytes(8, "big"), seed)
