@@ -12,7 +12,10 @@ APPLY_ENTRIES_MAX = 4096
 
 
 def has_entries_to_apply(state: State) -> bool:
-    """Returns whether committed, locally durable entries are waiting, and the state machine keeps up."""
+    """Returns whether committed, locally durable entries are waiting to be applied.
+
+    Returns False while the state machine's backlog is at least `apply_bytes_max`.
+    """
     ready = min(state.commit, state.log.stable)
     return state.handed < ready and state.handed_bytes < state.options.apply_bytes_max
 

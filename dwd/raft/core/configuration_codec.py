@@ -18,9 +18,9 @@ from dwd.raft.core.types import Configuration, Member, MemberRole
 
 PLAIN, JOINT = 1, 2
 MEMBERS_MAX = 1_024
-"""Every node of a region is a member of the control group."""
+"""The most members in a group. The limit is high because every node of a region belongs to the control group."""
 MEMBERS_WITHOUT_RELAYS_MAX = 64
-"""Releases without relay support treat a larger configuration as corrupt."""
+"""The member limit of releases without relay support. They treat a larger configuration as corrupt."""
 
 _HEAD = struct.Struct(">BH")
 _MEMBER = struct.Struct(">QQBI")

@@ -25,9 +25,9 @@ class Configurations:
 
     def __init__(self, index: LogIndex, configuration: Configuration) -> None:
         self._history: list[tuple[LogIndex, Configuration]] = [(index, configuration)]
-        self._refresh()
+        self._activate_newest()
 
-    def _refresh(self) -> None:
+    def _activate_newest(self) -> None:
         self.index, self.current = self._history[-1]
         """`index` is the position of the entry or snapshot that set the current configuration."""
         self.halves = halves_of(self.current)
@@ -43,7 +43,7 @@ class Configurations:
         for entry in entries:
             if entry.kind is EntryKind.CONFIGURATION:
                 self._history.append((entry.index, decode_configuration(entry.payload)))
-                self._refresh()
+                self._activate_newest()
 
     def truncate_after(self, index: int) -> None:
         """Reverts to the configuration that was in effect at `index`."""
@@ -53,7 +53,7 @@ class Configurations:
             if len(self._history) == 1:
                 raise InvariantViolation("a committed configuration would be rolled back", index=index)
             self._history.pop()
-        self._refresh()
+        self._activate_newest()
 
     def find_candidate(self, replica: ReplicaId, commit: int) -> Member | None:
         """Returns the member record of `replica` if it is in any voter set and may therefore campaign.
@@ -78,4 +78,4 @@ class Configurations:
 
     def reset(self, index: LogIndex, configuration: Configuration) -> None:
         self._history = [(index, configuration)]
-        self._refresh()
+        self._activate_newest()

@@ -101,11 +101,11 @@ def _validate_change(state: State, change: ConfigurationChange | JointChange) ->
             f"some members may run an older release, which supports at most {MEMBERS_WITHOUT_RELAYS_MAX} members",
             hint="upgrade every node first",
         )
-    _guard_quorum(state, configuration)
+    _check_quorum_reachable(state, configuration)
     return configuration
 
 
-def _guard_quorum(state: State, configuration: Configuration) -> None:
+def _check_quorum_reachable(state: State, configuration: Configuration) -> None:
     """Refuses a change that would leave no reachable majority, because it could never be committed."""
     halves = halves_of(configuration)
     if halves == state.configurations.halves:
@@ -197,7 +197,7 @@ def _apply_change(
     match kind:
         case ChangeKind.ADD_LEARNER | ChangeKind.ADD_WITNESS:
             role = MemberRole.LEARNER if kind is ChangeKind.ADD_LEARNER else MemberRole.WITNESS
-            return [*present.members, _admit_member(present, member, role)]
+            return [*present.members, _validate_new_member(present, member, role)]
         case ChangeKind.PROMOTE:
             return _promote(present, member.replica, caught_up)
         case ChangeKind.DEMOTE:
@@ -215,7 +215,7 @@ def _apply_change(
             assert_never(kind)
 
 
-def _admit_member(present: Configuration, member: Member, role: MemberRole) -> Member:
+def _validate_new_member(present: Configuration, member: Member, role: MemberRole) -> Member:
     if present.find(member.replica) is not None or present.find_on_node(member.node) is not None:
         raise AlreadyExists("raft.member_exists", "this node or replica is already a member")
     return _make_member(member, role)

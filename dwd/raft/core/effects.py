@@ -12,7 +12,7 @@ from dwd.raft.core.types import Entry, HardState, ProposalId, ReadId, Role, Snap
 
 @fast_dataclass
 class ReadReady:
-    """The read may be answered once `index` is applied here."""
+    """Tells the host that it may answer the read once this replica has applied `index`."""
 
     read: ReadId
     index: LogIndex
@@ -43,7 +43,10 @@ class Refused:
 
 @frozen
 class Fetch:
-    """Asks the host to read entries that `target` needs but the cache has evicted, for `Node.supply_entries`."""
+    """Asks the host to read entries that `target` needs but the cache has evicted.
+
+    The host passes the entries to `Node.supply_entries`.
+    """
 
     target: ReplicaId
     first: LogIndex

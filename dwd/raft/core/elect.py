@@ -22,8 +22,8 @@ from dwd.raft.core.waiting_reads import LeaderReads
 def may_campaign(state: State) -> bool:
     """Returns whether this replica may campaign.
 
-    Voters with positive priority may, unless the host forbids them to lead. Witnesses and priority 0 voters may only
-    when their log is needed (`witness.py`).
+    No replica campaigns if the host forbids it to lead. Otherwise, voters with a positive priority may campaign.
+    Witnesses and voters with priority 0 may campaign only when their log is needed (`witness.py`).
     """
     if not state.may_lead:
         return False
@@ -34,7 +34,10 @@ def may_campaign(state: State) -> bool:
 
 
 def stagger_ticks(state: State) -> int:
-    """Returns the delay that lets preferred candidates go first. It is spread over STAGGER_MS by priority, then ID."""
+    """Returns how many ticks this replica delays its campaign, so that preferred candidates go first.
+
+    Voters are ranked by priority, then by ID, and their delays are spread over STAGGER_MS.
+    """
     voters = [
         m
         for m in state.configuration.voters()
@@ -87,8 +90,9 @@ def become_follower(state: State, term: Term, leader: ReplicaId) -> None:
 
 
 def report_unreachable(state: State, replica: ReplicaId) -> None:
-    """Handles a broken stream. Messages in flight to the peer may be lost, and if it was the leader it is probably
-    dead.
+    """Handles a broken stream to or from a peer.
+
+    Messages in flight to the peer may be lost. If the peer was the leader, it has probably failed.
     """
     progress = state.progress.get(replica)
     if progress is not None and progress.state is not ProgressState.SNAPSHOT:
@@ -120,7 +124,10 @@ def campaign_early(state: State) -> None:
 
 
 def allow_leading(state: State, *, allowed: bool) -> None:
-    """Sets whether this replica may lead. If not, a candidate becomes a follower. A leader needs `transfer.resign`."""
+    """Sets whether this replica may lead.
+
+    A candidate that may no longer lead becomes a follower. To make a leader step down, also call `transfer.resign`.
+    """
     state.may_lead = allowed
     if not allowed and state.role in {Role.PRE_CANDIDATE, Role.CANDIDATE}:
         become_follower(state, state.term, NO_REPLICA)
@@ -185,7 +192,10 @@ def _request_votes(state: State, term: Term, *, pre: bool, transfer: bool = Fals
 
 
 def count_votes(state: State) -> None:
-    """Counts the votes and acts on a certain result. A joint configuration needs both majorities (thesis 4.3)."""
+    """Counts the votes, and changes role once the election is won or lost.
+
+    A joint configuration needs a majority of both the old and the new voters (thesis 4.3).
+    """
     halves = state.configurations.halves
     if all(_is_won(state, half) for half in halves):
         if state.role is Role.PRE_CANDIDATE:
@@ -199,7 +209,10 @@ def count_votes(state: State) -> None:
 
 
 def _is_won(state: State, half: Half) -> bool:
-    """Returns whether all of this voter set, or a majority with verified log tails, voted yes (`unverified_tail`)."""
+    """Returns whether the candidate has won among the voters in `half`.
+
+    It needs either every vote, or a majority made up of voters whose log tails are verified (`unverified_tail`).
+    """
     granted = [vote for vote in state.votes.values() if vote.granted and vote.source in half]
     trusted = sum(1 for vote in granted if not vote.doubtful)
     return bool(half) and (trusted >= majority(len(half)) or len(granted) == len(half))

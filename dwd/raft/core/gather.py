@@ -117,11 +117,11 @@ def record_persisted(state: State, write: WriteId) -> None:
         outbox.durable_term = Term(max(outbox.durable_term, pending.term))
         state.log.stable = LogIndex(max(state.log.stable, pending.last))
         held += pending.held
-    _release(state, held)
+    _release_held_votes(state, held)
     advance_commit(state)
 
 
-def _release(state: State, held: list[Message]) -> None:
+def _release_held_votes(state: State, held: list[Message]) -> None:
     """Releases votes and vote requests whose first write is durable, and drops those from an earlier term.
 
     The replica's own vote counts immediately, because no peer relies on it. The others wait for the second write.

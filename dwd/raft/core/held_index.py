@@ -11,7 +11,10 @@ from dwd.raft.core.state import State
 
 
 def compute_discardable_index(state: State) -> LogIndex:
-    """Returns the highest index that f + 1 data voters have stored. Only the leader can compute it."""
+    """Returns the highest index stored on f + 1 voters that are not witnesses.
+
+    f is the number of failures that the group tolerates. Only the leader can compute this index.
+    """
     return min(_compute_held_index(state, half) for half in state.configurations.halves)
 
 

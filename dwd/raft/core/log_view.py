@@ -106,14 +106,14 @@ class LogView:
         if entries[0].index != self.last_index + 1 or last.index != self.last_index + len(entries):
             raise InvariantViolation("the log would have a gap", last=self.last_index, first=entries[0].index)
         if last.term != self.last_term:
-            self._extend_runs(entries)
+            self._record_term_changes(entries)
         self._entries.extend(entries)
         size = total_bytes(entries)
         self._batches.append((last.index, size))
         self.cache_bytes += size
         self.last_index, self.last_term, self.last_stamp = last.index, last.term, last.stamp
 
-    def _extend_runs(self, entries: Sequence[Entry]) -> None:
+    def _record_term_changes(self, entries: Sequence[Entry]) -> None:
         term = self.last_term
         for entry in entries:
             if entry.term != term:
@@ -129,7 +129,7 @@ class LogView:
         if keep < 0 or index > self.last_index:
             raise InvariantViolation("settled log entries would be truncated", index=index, first=self.cache_first)
         del self._entries[keep:]
-        self._recount(LogIndex(index))
+        self._recompute_cache_size(LogIndex(index))
         while len(self._run_first) > 1 and self._run_first[-1] > index:
             self._run_first.pop()
             self._run_term.pop()
@@ -152,8 +152,8 @@ class LogView:
         self._run_first[0] = base.index
         self.base = base
         if base.index >= self.cache_first:
-            self._drop(base.index)
-            self._recount(self.last_index)
+            self._drop_cached(base.index)
+            self._recompute_cache_size(self.last_index)
 
     def evict(self, upto: int, bytes_max: int) -> None:
         """Evicts entries at or below `upto` while more than `bytes_max` are cached.
@@ -166,9 +166,9 @@ class LogView:
         while self._batches and self._batches[0][0] <= limit and self.cache_bytes > bytes_max:
             last, size = self._batches.popleft()
             self.cache_bytes -= size
-        self._drop(last)
+        self._drop_cached(last)
 
-    def _drop(self, upto: int) -> None:
+    def _drop_cached(self, upto: int) -> None:
         """Drops cached entries up to `upto`. The caller must update `_batches`."""
         count = upto + 1 - self.cache_first
         if count > 0:
@@ -176,7 +176,7 @@ class LogView:
             del self._entries[:count]
             self.cache_first = LogIndex(upto + 1)
 
-    def _recount(self, last: LogIndex) -> None:
+    def _recompute_cache_size(self, last: LogIndex) -> None:
         """Recomputes the cache size and records the whole cache as one batch."""
         self.cache_bytes = total_bytes(self._entries)
         self._batches.clear()
@@ -184,7 +184,10 @@ class LogView:
             self._batches.append((last, self.cache_bytes))
 
     def slice(self, first: int, last: int, *, count_max: int, bytes_max: int) -> tuple[tuple[Entry, ...], int]:
-        """Returns cached entries [first, last] and their size. The limits apply, but always allow one entry."""
+        """Returns the cached entries in [first, last] and their size in bytes.
+
+        The result is cut to `count_max` and `bytes_max`, but the first entry is returned whatever its size.
+        """
         start = first - self.cache_first
         chosen = self._entries[start : min(last - self.cache_first + 1, start + count_max)]
         return limit_to_bytes(chosen, bytes_max)

@@ -35,7 +35,10 @@ class VoteReply:
     pre: bool
     granted: bool
     doubtful: bool = False
-    """The voter's log lost its tail and may lack what it acknowledged. `unverified_tail` says how its vote counts."""
+    """Whether the voter lost its log tail, and so may lack entries that it acknowledged.
+
+    The `unverified_tail` module explains how such a vote counts.
+    """
 
 
 @fast_dataclass
@@ -83,7 +86,7 @@ class Heartbeat:
     held: LogIndex = ZERO_INDEX
     """A witness may discard entries up to this index, because enough data voters have them (`witness.py`)."""
     leader: ReplicaId = NO_REPLICA
-    """As in `Append`."""
+    """The leader on whose behalf a relay sends this message, or 0 if the leader sends it."""
     fan_out: int = 0
     """The relay tree's fan-out, or 0 if the leader replicates to every member directly."""
     roll_call: bool = False
@@ -112,7 +115,10 @@ class ReadRequest:
     term: Term
     read: ReadId
     doubtful: bool = False
-    """The sender lost its log tail. The leader discards its acknowledgments and replies with its own last index."""
+    """Whether the sender lost its log tail.
+
+    If so, the leader discards the sender's acknowledgments and replies with the last index of the leader's log.
+    """
 
 
 @fast_dataclass
@@ -140,7 +146,7 @@ class SnapshotOffer:
     term: Term
     snapshot: SnapshotMeta
     leader: ReplicaId = NO_REPLICA
-    """As in `Append`."""
+    """The leader on whose behalf a relay sends this message, or 0 if the leader sends it."""
 
 
 @frozen

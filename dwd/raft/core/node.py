@@ -211,7 +211,7 @@ class Node:
     def can_replace_machine(self, meta: SnapshotMeta) -> bool:
         """Returns whether a state machine at `meta` may replace the current one without changing the log.
 
-        Its position must be at or after the applied index, and durable in this log.
+        The new state machine's position must be at or after the applied index, and durable in this log.
         """
         return snapshot.can_replace_machine(self._state, meta)
 
@@ -245,7 +245,10 @@ class Node:
         check(self._state)
 
     def may_quiesce(self, away: Collection[ReplicaId]) -> bool:
-        """Returns whether the leader may quiesce: it is idle, and all peers not `away` have the whole log."""
+        """Returns whether the leader may quiesce, that is, stop receiving ticks.
+
+        The leader must be idle, and every peer except those in `away` must have the whole log.
+        """
         return quiescence.may_quiesce(self._state, away)
 
     def may_quiesce_behind(self, leader: ReplicaId, term: Term, index: LogIndex) -> bool:
