@@ -14,7 +14,10 @@ class NodeOptions:
     tick_ms: int = 100
     election_ticks_min: int = 10
     election_ticks_max: int = 20
-    """Each election timeout is drawn from [min, max]. A leader without a quorum steps down after `min`."""
+    """Each election timeout is drawn from [election_ticks_min, election_ticks_max].
+
+    A leader without a quorum steps down after `election_ticks_min`.
+    """
     heartbeat_ticks: int = 2
     append_entries_max: int = 256
     append_bytes_max: int = 1 * MIB

@@ -35,7 +35,7 @@ class Outbox:
     now: list[Message] = field(default_factory=list)
     durable: list[Message] = field(default_factory=list)
     held: list[Message] = field(default_factory=list)
-    """Votes and candidacies waiting for the first of their two writes."""
+    """Votes and vote requests that wait for their first write. Each vote is written twice before it is sent."""
     accepted: list[Accepted] = field(default_factory=list)
     refused: list[Refused] = field(default_factory=list)
     reads: list[ReadReady] = field(default_factory=list)

@@ -34,7 +34,7 @@ class Refusal(StrEnum):
     """Why a message was dropped."""
 
     MISDIRECTED = "misdirected"
-    """It is meant for another replica, comes from this one, or comes to a voter from a relay."""
+    """The message is addressed to another replica, names this replica as its sender, or was relayed to a voter."""
     STALE = "stale"
     """It is from an earlier term."""
     STRANGER = "stranger"

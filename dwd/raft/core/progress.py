@@ -13,8 +13,9 @@ from dwd.raft.core.options import NodeOptions
 from dwd.raft.core.status import ProgressState
 
 STALLED_ROUNDS_MAX = 2
-"""An Append counts as lost after this many ticks in which the peer answers heartbeats but makes no progress. Ticks are
-counted instead of replies, because reads cause many replies per tick.
+"""An Append counts as lost after this many ticks in which the peer answers heartbeats but makes no progress.
+
+Ticks are counted instead of replies, because reads cause many replies per tick.
 """
 
 
@@ -67,7 +68,8 @@ class Progress:
     def is_responsive(self, options: NodeOptions) -> bool:
         """Returns whether the peer replied within the minimum election timeout.
 
-        The window slides. A flag reset by check-quorum would make a healthy peer look silent until its next reply.
+        This uses a sliding window rather than a flag that each quorum check resets. Such a flag would make a healthy
+        peer look silent until its next reply.
         """
         return self.silent_ticks <= options.election_ticks_min
 
@@ -104,22 +106,22 @@ class Progress:
 
     def probe(self, following: int) -> None:
         """Switches to one Append at a time, starting at `following` but never at or before the match index."""
-        self._enter(ProgressState.PROBE)
+        self._switch_state(ProgressState.PROBE)
         self.next = LogIndex(max(following, self.match + 1))
 
     def replicate(self) -> None:
-        self._enter(ProgressState.REPLICATE)
+        self._switch_state(ProgressState.REPLICATE)
         self.next = LogIndex(self.match + 1)
 
     def await_snapshot(self) -> None:
-        self._enter(ProgressState.SNAPSHOT)
+        self._switch_state(ProgressState.SNAPSHOT)
 
     def reset_match(self) -> None:
         """Discards the peer's acknowledgments, because it lost its log tail."""
         self.match = LogIndex(0)
-        self._enter(ProgressState.PROBE)
+        self._switch_state(ProgressState.PROBE)
 
-    def _enter(self, state: ProgressState) -> None:
+    def _switch_state(self, state: ProgressState) -> None:
         self.state = state
         self.paused = False
         self.fetching = False

@@ -23,8 +23,10 @@ from dwd.raft.core.types import NO_REPLICA, Role
 
 
 def may_quiesce(state: State, away: Collection[ReplicaId]) -> bool:
-    """Returns whether this leader may ask the others to quiesce. `away` holds the members on nodes known to be down,
-    whose return the host will notice. The others must form a quorum.
+    """Returns whether this leader may ask the members to quiesce.
+
+    `away` holds the members on nodes that are known to be down. The host will notice when those nodes return. The
+    remaining members must form a quorum.
     """
     last = state.log.last_index
     reads = state.leader_reads
@@ -49,7 +51,10 @@ def may_quiesce(state: State, away: Collection[ReplicaId]) -> bool:
 
 
 def may_quiesce_behind(state: State, leader: ReplicaId, term: Term, index: LogIndex) -> bool:
-    """Returns whether this follower or learner is at the position that its leader names."""
+    """Returns whether this follower or learner may quiesce.
+
+    It must be idle and follow `leader` in `term`, and its log must end at `index`.
+    """
     return (
         state.role is Role.FOLLOWER
         and state.leader == leader
@@ -110,6 +115,7 @@ def resume_ticks(state: State, *, silent_ticks: int, alive: Collection[ReplicaId
 
 
 def count_silence(state: State, ticks: int) -> None:
+    """Advances a follower's election timer to at least `ticks`, the time for which its leader has been silent."""
     if state.role is Role.FOLLOWER:
         state.timers.election = max(state.timers.election, ticks)
 

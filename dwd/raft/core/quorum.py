@@ -17,7 +17,7 @@ Half = tuple[ReplicaId, ...]
 
 
 def majority(voters: int) -> int:
-    """Returns the smallest number such that any two sets of that size share a member."""
+    """Returns the size of the smallest majority of `voters`. Any two sets of that size share a member."""
     return voters // 2 + 1
 
 
@@ -28,7 +28,7 @@ def agreed_index(matches: Iterable[int]) -> LogIndex:
 
 
 def compute_quorum_index(halves: Iterable[Half], match: Callable[[ReplicaId], int]) -> LogIndex:
-    """Returns the highest number that a majority of every half has reached."""
+    """Returns the highest index or round that a majority of every voter set in `halves` has reached."""
     return min(agreed_index(map(match, half)) for half in halves)
 
 

@@ -38,7 +38,7 @@ def read_index(state: State, read: ReadId) -> None:
     """Starts a local read."""
     local_read = WaitingRead(state.replica, read, LogIndex(0))
     if state.witness:
-        _refuse(
+        _refuse_reads(
             state,
             (local_read,),
             Unavailable("raft.witness", "a witness stores no data and cannot serve reads", hint="use another node"),
@@ -46,7 +46,7 @@ def read_index(state: State, read: ReadId) -> None:
     elif state.role is Role.LEADER:
         _wait(state, local_read)
     elif state.leader == NO_REPLICA:
-        _refuse(state, (local_read,), state.make_not_leader_error())
+        _refuse_reads(state, (local_read,), state.make_not_leader_error())
     else:
         _pass_on(state, local_read)
 
@@ -55,7 +55,7 @@ def _make_full_error() -> Busy:
     return Busy("raft.reads_full", "too many reads are waiting for a read index", hint="try again")
 
 
-def _refuse(state: State, reads: Iterable[WaitingRead], error: DwError) -> None:
+def _refuse_reads(state: State, reads: Iterable[WaitingRead], error: DwError) -> None:
     for waiting in reads:
         if waiting.source == state.replica:
             state.outbox.reads_refused.append(ReadRefused(read=waiting.read, error=error))
@@ -67,7 +67,10 @@ def _refuse(state: State, reads: Iterable[WaitingRead], error: DwError) -> None:
 
 
 def receive_read_request(state: State, request: ReadRequest) -> None:
-    """Begins a read for a follower or learner, or the confirmation of its log (`unverified_tail`)."""
+    """Starts a read on behalf of a follower or learner.
+
+    A replica that lost its log tail sends the same request to have its log confirmed (`unverified_tail`).
+    """
     if state.role is not Role.LEADER or request.source not in state.progress:
         _receive_relayed_request(state, request)
         return
@@ -102,7 +105,10 @@ def _confirms_leader(state: State, request: ReadRequest) -> bool:
 
 
 def _receive_relayed_request(state: State, request: ReadRequest) -> None:
-    """Handles a request that did not come to the leader from a direct peer. Only relay trees allow that."""
+    """Handles a read request that reached a non-leader, or whose sender is not a direct peer of the leader.
+
+    Such a request is refused unless this replica has a relay tree.
+    """
     waiting = WaitingRead(request.source, request.read, LogIndex(0))
     if state.tree is None or request.doubtful or state.witness or request.source not in state.configurations.members:
         _reply(state, waiting, LogIndex(0), refused=True)
@@ -131,7 +137,7 @@ def _wait(state: State, waiting: WaitingRead) -> None:
         _answer(state, waiting, state.commit)
         return
     if len(reads.waiting) + len(reads.joined) >= state.options.pending_reads_max:
-        _refuse(state, (waiting,), _make_full_error())
+        _refuse_reads(state, (waiting,), _make_full_error())
         return
     reads.waiting.append(waiting)
     begin_round(state)
@@ -157,12 +163,19 @@ def begin_round(state: State) -> None:
 
 
 def _get_confirming_replica(state: State, waiting: WaitingRead) -> ReplicaId:
-    """Returns the replica whose request counts as confirming the leader. One with an unverified tail does not count."""
+    """Returns the replica that already counts as confirming the leader for this read.
+
+    This is normally the requester. A requester with an unverified log tail does not count, so the leader is returned
+    instead.
+    """
     return state.replica if waiting.index_min else waiting.source
 
 
 def widen_round(state: State) -> None:
-    """Sends the open round to all peers that have not replied, in case a chosen one is slow or down."""
+    """Sends the open read round's heartbeat to all peers that have not replied.
+
+    With `thrifty_reads`, the round first went only to a few voters, which may be slow or down.
+    """
     reads = state.leader_reads
     if reads.joined and state.options.thrifty_reads:
         late = [peer for peer, progress in state.progress.items() if progress.acked_round < reads.joined_round]
@@ -192,7 +205,8 @@ def _answer(state: State, waiting: WaitingRead, index: LogIndex) -> None:
 def tick_leader(state: State) -> None:
     """Fails the waiting reads after several election timeouts.
 
-    One timeout would discard every reply from a slow majority. Without a majority, the leader steps down anyway.
+    Failing them after a single timeout would discard every reply from a slow majority. A leader that has no majority
+    steps down anyway.
     """
     reads = state.leader_reads
     if reads.joined or reads.waiting:
@@ -205,7 +219,7 @@ def refuse_leader_reads(state: State) -> None:
     """Refuses all waiting reads, because no majority replies or this replica is no longer leader."""
     reads = state.leader_reads
     error = Unavailable("raft.read_unconfirmed", "no majority confirmed the leader", hint="try again")
-    _refuse(state, (*reads.joined, *reads.waiting), error)
+    _refuse_reads(state, (*reads.joined, *reads.waiting), error)
     reads.joined, reads.waiting, reads.round_ticks = [], [], 0
 
 
@@ -215,7 +229,7 @@ def refuse_leader_reads(state: State) -> None:
 def _pass_on(state: State, waiting: WaitingRead) -> None:
     reads = state.peer_reads
     if len(reads.waiting) + len(reads.joined) >= state.options.pending_reads_max:
-        _refuse(state, (waiting,), _make_full_error())
+        _refuse_reads(state, (waiting,), _make_full_error())
     else:
         reads.waiting.append(waiting)
         _start_request(state)
@@ -254,7 +268,9 @@ def receive_read_reply(state: State, reply: ReadReply) -> None:
         return
     joined, reads.joined, reads.request = reads.joined, [], None
     if reply.refused:
-        _refuse(state, joined, Unavailable("raft.read_unconfirmed", "the leader could not confirm its leadership"))
+        _refuse_reads(
+            state, joined, Unavailable("raft.read_unconfirmed", "the leader could not confirm its leadership")
+        )
     else:
         # The read index is committed, and this log matches the leader's up to `verified`, so commit now.
         state.commit_to(min(reply.index, state.verified))
@@ -265,9 +281,10 @@ def receive_read_reply(state: State, reply: ReadReply) -> None:
 
 
 def tick_peer(state: State) -> None:
-    """Resends the request with the same ID in case it was lost, and gives up after an election timeout.
+    """Resends the pending read request with the same ID, in case it was lost.
 
-    A leader that still sends heartbeats gets longer. Otherwise every reply from a slow leader would be discarded.
+    The reads fail after an election timeout, or after several if the leader still sends heartbeats. Without that extra
+    time, every reply from a slow leader would be discarded.
     """
     reads = state.peer_reads
     reads.asked_lately = False
@@ -288,6 +305,6 @@ def fail_forwarded_reads(state: State) -> None:
     reads = state.peer_reads
     if reads.joined or reads.waiting:
         error = Unavailable("raft.leader_changed", "the leader changed or is not responding", hint="try again")
-        _refuse(state, (*reads.joined, *reads.waiting), error)
+        _refuse_reads(state, (*reads.joined, *reads.waiting), error)
         reads.joined, reads.waiting = [], []
     reads.request = None

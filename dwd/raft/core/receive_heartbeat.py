@@ -12,7 +12,10 @@ from dwd.raft.core.state import State
 
 
 def receive_heartbeat(state: State, heartbeat: Heartbeat) -> None:
-    """Follows the leader and replies. With an unverified tail it confirms round 0, which nothing waits for."""
+    """Adopts the leader's commit index and replies to the heartbeat.
+
+    A replica with an unverified log tail replies with round 0, so that its reply confirms no read.
+    """
     state.timers.election = 0
     state.held, state.fan_out = heartbeat.held, heartbeat.fan_out
     if state.doubt is None:

@@ -11,7 +11,11 @@ from dwd.raft.core.state import State
 
 
 def receive_timeout_now(state: State, message: TimeoutNow) -> None:
-    """Campaigns at once, unless this replica cannot write or has an unverified tail. Then the leader gives up."""
+    """Starts an election immediately.
+
+    A replica that may not campaign, cannot write or has an unverified log tail ignores the message. The leader's
+    transfer then times out.
+    """
     del message
     if may_campaign(state) and not state.hindered and state.doubt is None:
         start_election(state, transfer=True)

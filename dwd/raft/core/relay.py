@@ -66,7 +66,10 @@ def tick(state: State) -> None:
 
 
 def start_reports_if_due(state: State) -> bool:
-    """Returns whether the next heartbeats request reports. If so, it first updates the replication targets."""
+    """Returns whether the next heartbeats should ask relays to report their responsive learners.
+
+    If reports are due, this also updates the replication targets.
+    """
     tree = state.tree
     if tree is None or tree.ticks - tree.asked < state.options.election_ticks_min // REPORTS_A_TIMEOUT:
         return False

@@ -17,9 +17,10 @@ from dwd.raft.core.types import NO_REPLICA, Configuration, Role, SnapshotMeta
 
 
 def offer_snapshot(state: State, target: ReplicaId) -> None:
-    """Offers a snapshot at the compacted position. The file may be newer, and then its own position applies.
+    """Offers `target` a snapshot at the position where the log was compacted.
 
-    A witness has no file, so it offers only to other witnesses.
+    The file that the target then fetches may be newer, in which case the file's position applies. A witness has no
+    file, so it offers snapshots only to other witnesses.
     """
     if state.witness and target not in state.configurations.witnesses:
         return
@@ -80,7 +81,8 @@ def can_replace_machine(state: State, meta: SnapshotMeta) -> bool:
 
 
 def adopt_replaced_machine(state: State, meta: SnapshotMeta) -> tuple[tuple[LogIndex, Configuration], ...]:
-    """Continues from a replaced state machine, whose position is always committed.
+    """Advances the commit and applied indexes to `meta`, the position of a newly replaced state machine. That position
+    is always committed.
 
     Returns the configurations among the skipped entries.
     """

@@ -29,7 +29,7 @@ class PeerStatus:
     answers: bool
     """Whether the peer replied within the minimum election timeout."""
     caught_up: bool
-    """A learner that may be promoted now."""
+    """Whether the peer is current enough to be promoted from learner to voter."""
     reluctant: bool
     """The peer reported that it prefers not to lead."""
     relayed: bool = False

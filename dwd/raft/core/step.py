@@ -55,14 +55,14 @@ FromLeader = Append | Heartbeat | SnapshotOffer | TimeoutNow
 
 
 def step(state: State, message: Message) -> None:
-    refusal = _admit(state, message)
+    refusal = _check_sender_and_term(state, message)
     if refusal is not None:
         state.outbox.drop(refusal, message.source)
         return
     _RULES[type(message)](state, message)
 
 
-def _admit(state: State, message: Message) -> Refusal | None:
+def _check_sender_and_term(state: State, message: Message) -> Refusal | None:
     """Returns the reason to drop `message`, or None. Adopts the sender's term where Raft requires it."""
     if message.target != state.replica or message.source == state.replica:
         return Refusal.MISDIRECTED
@@ -75,11 +75,11 @@ def _admit(state: State, message: Message) -> Refusal | None:
             _refuse_stale(state, message)
         return Refusal.STALE
     if isinstance(message, FromLeader):
-        return _follow(state, message)
-    return _admit_reply(state, message)
+        return _follow_leader(state, message)
+    return _check_reply(state, message)
 
 
-def _admit_reply(state: State, message: Message) -> Refusal | None:
+def _check_reply(state: State, message: Message) -> Refusal | None:
     """Adopts a member's later term. Drops non-members' replies, so they cannot depose a leader (thesis 4.2.3)."""
     if message.source not in state.configurations.members and not _is_allowed_from_non_member(state, message):
         return Refusal.STRANGER
@@ -88,7 +88,7 @@ def _admit_reply(state: State, message: Message) -> Refusal | None:
     return None
 
 
-def _follow(state: State, message: FromLeader) -> Refusal | None:
+def _follow_leader(state: State, message: FromLeader) -> Refusal | None:
     """Becomes a follower of the leader that sent this message, directly or through a relay.
 
     Voters and the leader drop relayed messages. A relay may not know yet that its learner was promoted.

@@ -28,10 +28,13 @@ from dwd.raft.core.types import MemberRole
 def mark_delayed_voters(state: State) -> None:
     """Marks the voters that the latest commit did not need, so their appends can be delayed.
 
-    Learners and higher-priority voters are never delayed, since they must catch up or take over. If the group has
-    witnesses, only they are delayed, so a data voter can replace a dead leader without their entries. No peer is
-    delayed while the commit depends on a voter that would not campaign. That voter would reject every candidate with a
-    shorter log.
+    Learners are never delayed, since they must catch up. Nor are voters of higher priority, since they must take over.
+
+    If the group has witnesses, only witnesses are delayed. A data voter can then replace a dead leader without needing
+    entries from a witness.
+
+    No peer is delayed while the commit depends on a voter that would not campaign. That voter would reject every
+    candidate with a shorter log.
     """
     if not state.options.thrifty_appends or state.commit <= state.raced_after:
         return

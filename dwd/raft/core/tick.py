@@ -22,7 +22,10 @@ PROOF_HEARTBEATS = 2
 BUSY_PATIENCE = 3
 """The check-quorum timeout multiplier while ticks keep arriving late, because replies may be queued locally."""
 LATE_TICK, BUSY_LATENESS, LATENESS_MAX = 4, 10, 40
-"""A late tick adds LATE_TICK to `Timers.lateness`, and any other subtracts 1. One pause never counts as busy."""
+"""The scoring of `Timers.lateness`. A late tick adds LATE_TICK, and a punctual tick subtracts 1.
+
+The node counts as busy at BUSY_LATENESS or more, which a single pause never reaches.
+"""
 
 
 def tick(state: State, *, hindered: bool, missed: int) -> None:
@@ -30,7 +33,7 @@ def tick(state: State, *, hindered: bool, missed: int) -> None:
     state.timers.lateness = min(LATENESS_MAX, max(0, state.timers.lateness + (LATE_TICK if missed else -1)))
     relay.tick(state)
     if state.role is Role.LEADER:
-        _note_pause(state, missed)
+        _account_for_pause(state, missed)
         _tick_leader(state, hindered=hindered)
     else:
         _tick_relay(state)
@@ -79,8 +82,9 @@ def _tick_progress(state: State) -> None:
         progress.silent_ticks += 1
 
 
-def _note_pause(state: State, missed: int) -> None:
-    """Ages a leader's peer contacts after a process pause, because the peers may have elected another leader.
+def _account_for_pause(state: State, missed: int) -> None:
+    """Counts a leader's process pause as time in which its peers were silent. They may have elected another leader
+    meanwhile.
 
     Followers ignore their own pauses, which would otherwise trigger elections.
     """

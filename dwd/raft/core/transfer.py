@@ -26,7 +26,8 @@ REST_TIMEOUTS = 10
 
 
 def begin(state: State, target: ReplicaId | None) -> None:
-    """Starts a transfer to `target`, or to the voter that can take over soonest. Naming this replica aborts it.
+    """Starts a transfer to `target`, or to the voter that can take over soonest. If `target` is this replica, the
+    running transfer is aborted instead.
 
     Raises NotLeader, NotFound, Conflict or SafetyRefused.
     """

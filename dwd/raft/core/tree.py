@@ -19,7 +19,7 @@ from dwd.raft.core.types import NO_REPLICA, Configuration
 
 @dataclass(slots=True)
 class Distant:
-    """A learner two or more levels below."""
+    """A learner two or more levels below this replica in the relay tree."""
 
     level: int
     named: int
@@ -70,10 +70,10 @@ class Tree:
         return distant.match if distant is not None and self.ticks - distant.named <= patience else None
 
     def orphans(self, patience: int) -> Iterable[ReplicaId]:
-        """Returns the learners that no relay reports.
+        """Returns the learners that no relay has reported recently. This replica must replicate to them directly.
 
-        Each level waits `patience` ticks longer than the one above. A dead relay's children are thus adopted, and
-        report their own children before those time out.
+        The timeout grows by `patience` ticks with each level. A dead relay's children are therefore taken over first,
+        and can report their own children before that next level times out.
         """
         now = self.ticks
         return [replica for replica, peer in self.distant.items() if now - peer.named > patience * (peer.level - 1)]

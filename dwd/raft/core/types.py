@@ -93,7 +93,7 @@ class ChangeKind(IntEnum):
     PROMOTE = 1
     REMOVE = 2
     REPLACE_LOST = 3
-    """Remove the replica that `member.node` had and add `member` as a learner: its log or vote is gone."""
+    """Remove the replica on `member.node`, which lost its log or vote, and add `member` as a learner."""
     DEMOTE = 4
     """Make a voter a learner."""
     ADD_WITNESS = 5
@@ -122,7 +122,10 @@ class JointChange:
 
 @frozen
 class HardState:
-    """The state that must be durable before sending in this term. `commit` may lag, as it only speeds up restart."""
+    """The state that must be durable before a replica sends any message in `term`.
+
+    `commit` may lag, because it only speeds up restarts.
+    """
 
     term: Term
     vote: ReplicaId

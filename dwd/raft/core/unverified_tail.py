@@ -52,7 +52,7 @@ def acknowledge(state: State, match: LogIndex) -> None:
     """Acknowledges the log up to `match` once that is durable. An unverified replica only reports its position."""
     state.verified = LogIndex(max(state.verified, match))
     if state.doubt is not None:
-        _settle_if_matched(state)
+        _verify_if_matched(state)
     doubtful = state.doubt is not None
     state.send_durable(
         AppendReply(
@@ -67,7 +67,7 @@ def acknowledge(state: State, match: LogIndex) -> None:
     )
 
 
-def _settle_if_matched(state: State) -> None:
+def _verify_if_matched(state: State) -> None:
     doubt = state.doubt
     if doubt is not None and doubt.confirm_at is not None and state.verified >= doubt.confirm_at:
         mark_verified(state)
@@ -88,13 +88,13 @@ def ask_leader(state: State) -> None:
 
 
 def receive_answer(state: State, reply: ReadReply) -> bool:
-    """Returns whether `reply` answered the request to confirm the tail."""
+    """Handles the leader's reply to the request to confirm the log tail. Returns False for any other reply."""
     doubt = state.doubt
     if doubt is None or doubt.request != reply.read:
         return False
     if not reply.refused or (reply.index > 0 and doubt.voted_term == state.term):
         doubt.confirm_at = reply.index
-        _settle_if_matched(state)
+        _verify_if_matched(state)
     if not reply.refused or reply.index == 0:
         doubt.request = None
     return True

@@ -35,7 +35,10 @@ class LeaderReads:
     joined: list[WaitingRead] = field(default_factory=list)
     """The reads to answer once a majority has acknowledged `joined_round`."""
     askers: list[ReplicaId] = field(default_factory=list)
-    """The requesting replicas. Each needs its own majority, in which its request counts as its reply."""
+    """The replicas that requested the reads in `joined`.
+
+    Each requester needs its own majority to confirm the leader. Its request counts as its own heartbeat reply.
+    """
     quickest: list[ReplicaId] = field(default_factory=list)
     """The peers that have replied since the last broadcast heartbeat, fastest first."""
     waiting: list[WaitingRead] = field(default_factory=list)

@@ -34,7 +34,10 @@ from dwd.runtime.serial import Lane
 SPACE_RETRY_SECONDS = 0.5
 GATHER_SECONDS = 0.1
 CONTROL_GATHER_SECONDS = 0.02
-"""The control group's delay is shorter, because nodes use their local copies without a read that would flush it."""
+"""The control group's batching delay.
+
+It is shorter because nodes use their local control state without a linearizable read, which would end the delay.
+"""
 GATHER_ENTRIES = 128
 """A batch starts without delay once this many entries are queued."""
 
@@ -194,7 +197,7 @@ class Applier:
         if self._closed:
             return
         if isinstance(error, (NoSpace, Busy)):
-            self._pause(batch, error)
+            self._retry_batch_later(batch, error)
             return
         if error is not None:
             self._on_failed(error)
@@ -212,7 +215,7 @@ class Applier:
         if error is not None and not isinstance(error, Busy) and not self._closed:
             self._on_failed(error)
 
-    def _pause(self, batch: list[Entry], error: NoSpace | Busy) -> None:
+    def _retry_batch_later(self, batch: list[Entry], error: NoSpace | Busy) -> None:
         """Requeues a batch that had no effect, and retries it shortly."""
         if self.refusal is None:
             self.refused_at = self._clock.monotonic()
@@ -225,8 +228,8 @@ class Applier:
         self.refusal = error
         self._queue.extendleft(reversed(batch))
         self._pausing = True
-        _ = self._loop.call_later(SPACE_RETRY_SECONDS, self._resume)
+        _ = self._loop.call_later(SPACE_RETRY_SECONDS, self._on_retry_due)
 
-    def _resume(self) -> None:
+    def _on_retry_due(self) -> None:
         self._pausing = False
         self._start_batch()

@@ -29,12 +29,13 @@ from dwd.raft.telemetry import CLOCK_OFF, CLOCK_OFFSET_SECONDS
 _log = structlog.get_logger("dwd.raft")
 
 SAMPLE_SECONDS = 10.0
-"""Older samples are discarded."""
+"""The maximum age of a sample of a peer's clock. Older samples are discarded."""
 RENEW_SECONDS = 5.0
 """How often each peer is polled while the local clock is correct."""
 QUIET_SECONDS = 55.0
-"""Added to SAMPLE_SECONDS and RENEW_SECONDS in an idle cluster. A node detects its own clock jump and wakes the
-cluster.
+"""The time added to SAMPLE_SECONDS and RENEW_SECONDS in an idle cluster.
+
+Rare polls suffice then, because a node detects its own clock jump and wakes the cluster.
 """
 ERROR_MS_MAX = 200.0
 """Samples with a larger error, measured as half the round trip, are ignored."""
@@ -79,7 +80,7 @@ class ClockGuard:
         self._samples: dict[NodeId, _Sample] = {}
         self._skew: ClockSkew | None = None
         self._known = 1
-        self._trusted_offset_ms = self._ahead_ms()
+        self._trusted_offset_ms = self._read_wall_offset_ms()
         self._jumped_at: float | None = None
         self._right_since: float | None = None
         self._unwatch = (
@@ -154,17 +155,17 @@ class ClockGuard:
 
     def _update_skew_state(self, skew: ClockSkew | None, now: float) -> None:
         if skew is None:
-            self._set_off(off=False)
+            self._set_skewed(off=False)
         elif not self.off:
-            self._set_off(off=skew.off)
+            self._set_skewed(off=skew.off)
         elif not skew.right:
             self._right_since = None
         else:
             self._right_since = now if self._right_since is None else self._right_since
             if now - self._right_since >= RIGHT_SECONDS:
-                self._set_off(off=False)
+                self._set_skewed(off=False)
 
-    def _set_off(self, *, off: bool) -> None:
+    def _set_skewed(self, *, off: bool) -> None:
         if off == self.off:
             return
         self.off, self._right_since, self._off_since = off, None, self._clock.monotonic()
@@ -176,12 +177,12 @@ class ClockGuard:
         else:
             _log.info("clock skew resolved: this node can lead again", known=self._known)
 
-    def _ahead_ms(self) -> float:
+    def _read_wall_offset_ms(self) -> float:
         return self._clock.unix_ms() - self._clock.monotonic() * 1000
 
     def _measure_offset(self) -> float:
         """Returns the wall clock minus the monotonic clock. It records a jump, and accepts gradual drift."""
-        ahead = self._ahead_ms()
+        ahead = self._read_wall_offset_ms()
         if self._jumped_at is None:
             if not self._peers or abs(ahead - self._trusted_offset_ms) <= OFF_MS:
                 self._trusted_offset_ms = ahead

@@ -71,7 +71,7 @@ class ClockProbe:
             if due_nodes := [node for node in nodes if self._guard.should_poll(node)]:
                 async with asyncio.TaskGroup() as polls:
                     for node in due_nodes:
-                        _ = polls.create_task(self._ask(node))
+                        _ = polls.create_task(self._poll_clock(node))
                 self._check_skew(nodes)
             if self._engine.pulse.is_quiet:
                 await self._engine.pulse.wait()
@@ -102,7 +102,7 @@ class ClockProbe:
             nodes.update(reference_nodes(replica))
         return sorted(nodes - {self._node})[:PEERS_MAX]
 
-    async def _ask(self, node: NodeId) -> None:
+    async def _poll_clock(self, node: NodeId) -> None:
         asked_at = self._clock.monotonic()
         try:
             unix_ms = await self._peers.unix_ms(node, seconds=ANSWER_SECONDS)

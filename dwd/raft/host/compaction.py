@@ -49,7 +49,11 @@ class Compaction:
         self._not_before: dict[int, float] = {}
 
     def is_due(self, replica: Replica, now: float, *, pinned: bool) -> bool:
-        """Returns whether to compact now. `pinned` means that the group retains old segments of an over-budget log."""
+        """Returns whether to compact the replica's log now.
+
+        `pinned` means that the shared log exceeds its byte budget, and this group's entries keep old segments from
+        being deleted.
+        """
         group = replica.group
         if replica.quarantined is not None or group in self._running or now < self._not_before.get(group, now):
             return False

@@ -73,7 +73,10 @@ class HostContext:
     departing: Callable[[], bool]
     """Whether this node is about to stop, and so accepts no leadership."""
     standing_back: Callable[[], bool]
-    """Whether this node is failed over. Its replicas then campaign late, as on a slow disk."""
+    """Whether this node should avoid leading, because it is failed over or has poor network links.
+
+    Its replicas then campaign late, as they do on a slow disk.
+    """
     options: HostOptions
     rejections: RejectionLog
     log: LogStore

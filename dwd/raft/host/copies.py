@@ -101,7 +101,7 @@ class Copies:
 
         Raises NotFound (the copy named is gone), Corrupt (no such range), Busy, NoSpace, StorageFailed.
         """
-        copy = await self._acquire(request, make)
+        copy = await self._acquire_copy(request, make)
         try:
             sending = self._track_transfer(request, copy)
             yield SnapshotHeader(token=copy.token, meta=copy.meta, bytes_total=copy.bytes_total, digest=copy.digest)
@@ -117,8 +117,8 @@ class Copies:
                     extents=tuple(extents) if len(extents) > 1 else (),
                 )
                 SNAPSHOT_BYTES.add(len(data), direction="sent")
-                self._advance(sending, extents[-1].end, len(data))
-            self._advance(sending, span.end, 0)
+                self._record_progress(sending, extents[-1].end, len(data))
+            self._record_progress(sending, span.end, 0)
         finally:
             copy.users -= 1
             copy.idle_since = self._clock.monotonic()
@@ -161,7 +161,7 @@ class Copies:
             transfer = self._transfers[key] = _Transfer(token=copy.token, bytes_total=copy.bytes_total)
         return transfer
 
-    def _advance(self, sending: _Transfer, done: int, moved: int) -> None:
+    def _record_progress(self, sending: _Transfer, done: int, moved: int) -> None:
         """Records that the receiver reached offset `done`. `moved` bytes were sent, and the rest were reused."""
         sending.bytes_reused += max(0, done - sending.bytes_done - moved)
         sending.bytes_done = max(sending.bytes_done, done)
@@ -175,16 +175,16 @@ class Copies:
             await asyncio.sleep(pause)
             pause = self._rate_limiter.take(size)
 
-    async def _acquire(self, request: SnapshotRequest, make: MakeCopy) -> Copy:
+    async def _acquire_copy(self, request: SnapshotRequest, make: MakeCopy) -> Copy:
         if request.token:
-            return self._lease(self._find_resumable(request))
+            return self._add_reader(self._find_resumable(request))
         async with self._copy_locks.setdefault(request.group, asyncio.Lock()):
             copies = [c for c in self._copies.values() if c.group == request.group]
             usable = next((c for c in copies if c.meta.index >= request.index_min), None)
             if usable is not None:
-                return self._lease(usable)
+                return self._add_reader(usable)
             self._make_room()
-            return self._lease(await self._make(request.group, make))
+            return self._add_reader(await self._create_copy(request.group, make))
 
     def _find_resumable(self, request: SnapshotRequest) -> Copy:
         copy = self._copies.get(request.token)
@@ -194,11 +194,11 @@ class Copies:
             )
         return copy
 
-    def _lease(self, copy: Copy) -> Copy:
+    def _add_reader(self, copy: Copy) -> Copy:
         copy.users += 1
         return copy
 
-    async def _make(self, group: GroupId, make: MakeCopy) -> Copy:
+    async def _create_copy(self, group: GroupId, make: MakeCopy) -> Copy:
         token = self._rng.bits(TOKEN_BITS) | 1
         path = self._directory / f"copy-{token:016x}"
         self._under_way += 1
@@ -215,7 +215,7 @@ class Copies:
     ) -> None:
         self._under_way -= 1
         if work.cancelled() or work.exception() is not None:
-            _remove(path)
+            _delete_copy_files(path)
             return
         meta, size, digest = work.result()
         self._copies[token] = Copy(
@@ -241,7 +241,7 @@ class Copies:
 
     def _delete(self, copy: Copy) -> None:
         self._copies.pop(copy.token, None)
-        _remove(copy.path)
+        _delete_copy_files(copy.path)
 
 
 def _resolve_range(request: SnapshotRequest, bytes_total: int) -> Extent:
@@ -268,6 +268,6 @@ def _get_hashes_path(path: Path) -> Path:
     return path.with_name(f"{path.name}.hashes")
 
 
-def _remove(path: Path) -> None:
+def _delete_copy_files(path: Path) -> None:
     path.unlink(missing_ok=True)
     _get_hashes_path(path).unlink(missing_ok=True)

@@ -30,7 +30,10 @@ BETTER_FACTOR = 2.0
 
 @frozen
 class DiskStatus:
-    """`sync_seconds` is the 99th percentile latency of durable log writes, or None if there were too few."""
+    """The health of the log disk.
+
+    `sync_seconds` is the 99th percentile latency of durable log writes, or None if there were too few writes.
+    """
 
     sync_seconds: float | None
     slow: bool
@@ -56,7 +59,10 @@ class DiskLatency:
         self._peers[node] = (now, seconds)
 
     def sync_seconds(self, now: float) -> float | None:
-        """Returns the 99th percentile, lowered until at least BAD_WRITES_MIN writes were that slow."""
+        """Returns the 99th percentile of recent write latencies, or None if there are too few samples.
+
+        A lower percentile is used if necessary, so that at least BAD_WRITES_MIN writes took that long.
+        """
         while self._samples and self._samples[0][0] < now - WINDOW_SECONDS:
             self._samples.popleft()
         count = len(self._samples)
@@ -70,7 +76,7 @@ class DiskLatency:
         own = self.sync_seconds(now)
         self._peers = {node: report for node, report in self._peers.items() if report[0] >= now - HEARD_SECONDS}
         peers = [seconds for _, seconds in self._peers.values()]
-        contradicts = self._has_recovered(own, peers) if self.slow else self._is_bad(own, peers)
+        contradicts = self._has_recovered(own, peers) if self.slow else self._is_too_slow(own, peers)
         self._contrary_checks = self._contrary_checks + 1 if contradicts else 0
         if self._contrary_checks < (LOOKS_TO_SOUND if self.slow else LOOKS_TO_SLOW):
             return False
@@ -80,7 +86,7 @@ class DiskLatency:
     def status(self, now: float) -> DiskStatus:
         return DiskStatus(sync_seconds=self.sync_seconds(now), slow=self.slow)
 
-    def _is_bad(self, own: float | None, peers: list[float]) -> bool:
+    def _is_too_slow(self, own: float | None, peers: list[float]) -> bool:
         if own is None or not peers or not self._limit or min(peers) * BETTER_FACTOR > own:
             return False
         return own >= self._limit or (own >= PEERS_FLOOR_SECONDS and own >= PEERS_FACTOR * median(peers))

@@ -100,6 +100,7 @@ class Engine:
     # -- events from other modules ------------------------------------------------------------------------------
 
     def received(self, node: NodeId, group: GroupId, parcels: Sequence[Parcel]) -> None:
+        """Queues messages from `node` for the engine's loop. Drops them if the inbox is full."""
         self.contacts[node] = self._clock.monotonic()
         self.hibernation.record_contact(node)
         if self._inbox_size + len(parcels) > self._options.inbox_max:
@@ -213,9 +214,11 @@ class Engine:
                 self._timer.cancel()
             self._timer_at = deadline
             if deadline != inf:
-                self._timer = asyncio.get_running_loop().call_later(deadline - self._clock.monotonic(), self._expire)
+                self._timer = asyncio.get_running_loop().call_later(
+                    deadline - self._clock.monotonic(), self._on_timer_expired
+                )
 
-    def _expire(self) -> None:
+    def _on_timer_expired(self) -> None:
         LOOP_LAG_SECONDS.record(max(0.0, self._clock.monotonic() - self._timer_at))
         self._expired_at, self._timer_at = self._timer_at, inf
         self.pulse.fire()
@@ -236,7 +239,7 @@ class Engine:
             if group == NODES:
                 self._receive_node_messages(node, parcels)
             elif replica is None:
-                self._answer_absent(node, group, parcels)
+                self._report_replica_absent(node, group, parcels)
             else:
                 self._guard(replica, partial(replica.receive, node, parcels))
                 self._stirred.add(group)
@@ -286,7 +289,10 @@ class Engine:
         self._on_tick(now)
 
     def _pulse_if_due(self) -> None:
-        """On an idle cluster's pulse, advances leaders by one heartbeat interval and others by at most one tick."""
+        """Runs a pulse, the infrequent wake-up that replaces ticks in an idle cluster, if one is due.
+
+        A pulse advances leaders by one heartbeat interval, and other replicas by at most one tick.
+        """
         self._tick_due = False
         now = self._clock.monotonic()
         if not self.quiet.is_pulse_due(max(now, self._expired_at)):  # timers may fire a little early
@@ -321,7 +327,7 @@ class Engine:
         except Exception as error:  # noqa: BLE001 - whatever it is, the other groups must go on
             self.fail(replica.group, error)
 
-    def _answer_absent(self, node: NodeId, group: GroupId, parcels: Sequence[Parcel]) -> None:
+    def _report_replica_absent(self, node: NodeId, group: GroupId, parcels: Sequence[Parcel]) -> None:
         broken = self.broken.get(group)
         for parcel in parcels:
             if not isinstance(parcel, Absent):

@@ -24,6 +24,7 @@ class PeerHandler:
         self._lifecycle = lifecycle
 
     def received(self, node: NodeId, group: GroupId, parcels: Sequence[Parcel]) -> None:
+        """Passes messages that arrived from `node` to the engine."""
         self._engine.received(node, group, parcels)
 
     def broken(self, node: NodeId) -> None:

@@ -49,7 +49,7 @@ class Handover:
         If no target is ready yet, it retries for PATIENCE_TICKS and then fails `future` with SafetyRefused.
         """
         try:
-            self._begin(core, to)
+            self._start_transfer(core, to)
         except SafetyRefused as refusal:
             if refusal.code not in NOT_YET:
                 raise
@@ -57,7 +57,7 @@ class Handover:
         else:
             self._waiting.append((deadline, future))
 
-    def _begin(self, core: Node, to: NodeId | None) -> None:
+    def _start_transfer(self, core: Node, to: NodeId | None) -> None:
         status = core.status()
         if to is None or status.role is not Role.LEADER:
             core.transfer_leadership(None)
@@ -67,23 +67,23 @@ class Handover:
 
     def report_new_leader(self, node: NodeId) -> None:
         """Resolves all waiting callers with the new leader's node."""
-        for future in self._take_all():
+        for future in self._pop_all_waiters():
             if not future.done():
                 future.set_result(node)
 
-    def _take_all(self) -> list[asyncio.Future[NodeId]]:
+    def _pop_all_waiters(self) -> list[asyncio.Future[NodeId]]:
         waiting, self._waiting = self._waiting, []
         pending, self._pending = self._pending, []
         return [*(future for _, future in waiting), *(request.future for request in pending)]
 
-    def _try_again(self, now: float, core: Node) -> None:
+    def _retry_pending(self, now: float, core: Node) -> None:
         pending, self._pending = self._pending, []
         for request in pending:
             request.ticks_left -= 1
             if request.future.done():
                 continue
             try:
-                self._begin(core, request.to)
+                self._start_transfer(core, request.to)
             except DwError as error:
                 if error.code in NOT_YET and request.ticks_left > 0 and now < request.deadline:
                     self._pending.append(request)
@@ -94,7 +94,7 @@ class Handover:
 
     def tick(self, now: float, core: Node) -> None:
         """Retries pending transfers, and fails those that timed out or that the core aborted."""
-        self._try_again(now, core)
+        self._retry_pending(now, core)
         if not self._waiting:
             return
         status = core.status()
@@ -107,7 +107,7 @@ class Handover:
             core.transfer_leadership(status.replica)
 
     def close(self, error: DwError) -> None:
-        for future in self._take_all():
+        for future in self._pop_all_waiters():
             if not future.done():
                 future.set_exception(error)
 
@@ -138,7 +138,7 @@ def _make_timeout_error(group: GroupId, status: NodeStatus, target: ReplicaId) -
 class JointWaits:
     """Waits for one replica to leave a joint configuration. Only then is a change of several voters complete.
 
-    The current leader leaves it automatically (thesis 4.3). Each replica notices when it applies the entry.
+    The current leader ends the joint phase itself (thesis 4.3). Each replica notices when it applies the entry.
     """
 
     def __init__(self) -> None:
@@ -148,6 +148,7 @@ class JointWaits:
         self._waiting.append((deadline, future))
 
     def applied(self, configuration: Configuration) -> None:
+        """Reports that `configuration` was applied. Unless it is joint, all waiting callers receive it."""
         if configuration.is_joint or not self._waiting:
             return
         waiting, self._waiting = self._waiting, []

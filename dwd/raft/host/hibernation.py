@@ -65,10 +65,10 @@ class _HibernationRequest:
 
 @frozen
 class _HibernatingGroup:
-    """A hibernating group. `leader` is its leader's node, or 0 if that is this node.
+    """A hibernating group. `leader` is the leader's node, or 0 if this node leads.
 
-    On a follower, `nodes` holds only the leader's node. On the leader, it holds the other members' nodes, and `away`
-    holds those that were down.
+    On a follower, `nodes` holds only the leader's node. On the leader, `nodes` holds the other members' nodes, and
+    `away` holds the nodes that were down when hibernation began.
     """
 
     leader: NodeId
@@ -188,7 +188,7 @@ class Hibernation:
 
     def wake(self, replica: Replica, *, silent_ticks: int = 0) -> None:
         """Wakes a replica and notifies its remote leader. It does nothing if the replica is already awake."""
-        rest = self._forget(replica.group)
+        rest = self._untrack_group(replica.group)
         if rest is None and not replica.dormant:
             return
         replica.dormant = False
@@ -208,21 +208,21 @@ class Hibernation:
 
     def forget_replica(self, replica: Replica) -> None:
         """Forgets a replica that has stopped."""
-        self._forget(replica.group)
+        self._untrack_group(replica.group)
         replica.dormant = False
 
     # -- ticks --------------------------------------------------------------------------------------------------
 
     def tick(self, now: float, *, is_pulse: bool = False) -> None:
         self._ticks += 1
-        self._note_silence()
+        self._wake_on_peer_silence()
         for group in [group for group, asking in self._requests.items() if asking.until <= self._ticks]:
             self.wake(self._replicas[group])
         if self._options.hibernate_seconds and (is_pulse or self._ticks % LOOK_TICKS == 0):
             since = now - self._options.hibernate_seconds
             for replica in tuple(self._replicas.values()):
                 if not replica.dormant and replica.soft.role is Role.LEADER and replica.used_at <= since:
-                    self._ask(replica)
+                    self._request_hibernation(replica)
 
     def are_beats_due(self) -> bool:
         return self._ticks % self._options.heartbeat_ticks == 0
@@ -232,7 +232,7 @@ class Hibernation:
             beat = Beat(boot=self._boot, resting=self._led_digests.get(node, 0), activity=activity, late=tuple(late))
             self._transport.send(node, NODES, [beat])
 
-    def _note_silence(self) -> None:
+    def _wake_on_peer_silence(self) -> None:
         timeout = self._options.election_ticks
         for node in tuple(self._peers):
             ticks = self._count_silent_ticks(node)
@@ -247,7 +247,7 @@ class Hibernation:
     def _count_silent_ticks(self, node: NodeId) -> int:
         return self._ticks - self._heard.get(node, 0)
 
-    def _ask(self, replica: Replica) -> None:
+    def _request_hibernation(self, replica: Replica) -> None:
         if replica.group in self._options.always_awake or replica.has_pending_work() or replica.absent:
             return
         dead_ticks = DEAD_TIMEOUTS * self._options.election_ticks
@@ -288,7 +288,7 @@ class Hibernation:
     ) -> None:
         others = frozenset(m.node for m in _get_configuration(replica).members if m.node != self._node)
         nodes = frozenset({leader}) if leader else others
-        digest = _digest(replica.group, led_by, term, index)
+        digest = _hash_numbers(replica.group, led_by, term, index)
         rest = _HibernatingGroup(
             leader=leader, led_by=led_by, term=term, index=index, nodes=nodes, away=away, digest=digest
         )
@@ -307,7 +307,7 @@ class Hibernation:
 
     # -- bookkeeping --------------------------------------------------------------------------------------------
 
-    def _forget(self, group: GroupId) -> _HibernatingGroup | None:
+    def _untrack_group(self, group: GroupId) -> _HibernatingGroup | None:
         self._requests.pop(group, None)
         rest = self._hibernating.pop(group, None)
         if rest is None:
@@ -343,7 +343,7 @@ def _get_configuration(replica: Replica) -> Configuration:
     return replica.configurations[-1][1]
 
 
-def _digest(*numbers: int) -> int:
+def _hash_numbers(*numbers: int) -> int:
     """Hashes the numbers to 64 bits, identically on every node. Source: the splitmix64 finalizer (Vigna)."""
     mixed = 0
     for number in numbers:

@@ -73,10 +73,15 @@ class Host(HostView):
         bulk: Lanes | None = None,
         clocks: PeerClocks | None = None,
     ) -> None:
-        """`machines` opens or creates a group's state machine, and `discard_machine` deletes any of its files. Both run
-        on `lanes`. `snapshots` holds snapshots in transit, and only partial downloads survive a start. `bulk` copies
-        and receives them, and defaults to `lanes`. `on_fatal` is called once if the node must stop. Without `clocks`,
-        the local clock is always trusted.
+        """Builds the host without starting it.
+
+        `machines` opens or creates a group's state machine, and `discard_machine` deletes any of that machine's files.
+        Both run on the work queues in `lanes`.
+
+        `snapshots` is the directory for snapshots in transit. Only partial downloads in it survive a restart. `bulk`
+        holds the work queues that copy and receive snapshots, and defaults to `lanes`.
+
+        `on_fatal` is called once if the node must stop. Without `clocks`, the local clock is always trusted.
         """
         self._node = node
         self._log = log
@@ -127,7 +132,7 @@ class Host(HostView):
             rejections=rejections,
             tasks=self._tasks,
             on_fatal=self._report_fatal,
-            on_tick=self._housekeep,
+            on_tick=self._run_housekeeping,
         )
 
     def _build_snapshot_io(self, bulk: Lanes, rng: Rng) -> tuple[Copies, Transfers]:
@@ -150,7 +155,7 @@ class Host(HostView):
             clock=self._clock,
             engine=self._engine,
             transport=self._transport,
-            transfer=self._transfer,
+            transfer=self._transfer_to_any_voter,
         )
 
     def _build_clock_probe(self, clocks: PeerClocks) -> ClockProbe:
@@ -160,7 +165,7 @@ class Host(HostView):
             peers=clocks,
             engine=self._engine,
             guard=self._guard,
-            hand_over=self._transfer,
+            hand_over=self._transfer_to_any_voter,
         )
 
     def _build_context(self, boot: int, options: HostOptions, rejections: RejectionLog) -> HostContext:
@@ -200,7 +205,9 @@ class Host(HostView):
         """Transfers all leaderships within `hand_over_seconds`, and declines new ones. Replicas keep running."""
         if self._options.hand_over_seconds and not (self._fatal or self._engine.departing):
             self._engine.departing = True
-            await hand_over_all(self._engine, self._transfer, self._clock, seconds=self._options.hand_over_seconds)
+            await hand_over_all(
+                self._engine, self._transfer_to_any_voter, self._clock, seconds=self._options.hand_over_seconds
+            )
 
     async def stop(self, *, hand_over: bool = True) -> None:
         """Transfers leaderships, fails pending requests, and closes all but the log. It is idempotent.
@@ -225,8 +232,10 @@ class Host(HostView):
         await self._lifecycle.bootstrap(group, configuration)
 
     async def found(self, group: GroupId, replica: ReplicaId, make: Callable[[], SnapshotMeta]) -> None:
-        """Bootstraps a group with an initial state, unless the group already exists here. `make` runs on `lanes`,
-        stores that state durably and returns its position. All initial voters must make the same state.
+        """Creates a new group with an initial state, unless this node already has the group.
+
+        `make` runs on a work queue. It must store the initial state durably and return its log position. All initial
+        voters must create the same state.
         """
         await self._lifecycle.bootstrap_with_state(group, replica, make)
 
@@ -244,7 +253,7 @@ class Host(HostView):
         """Waits until the local state machine has applied everything committed before the call, so that a following
         read is linearizable. It works on any replica. Raises Unavailable, Busy or NotFound.
         """
-        replica = self._replica(group)
+        replica = self._require_replica(group)
         if replica.quarantined is not None:
             raise make_quarantined_error(group)
         future: asyncio.Future[LogIndex] = asyncio.get_running_loop().create_future()
@@ -264,7 +273,7 @@ class Host(HostView):
             raise InvariantViolation("a membership change returned an unexpected result", group=group)
         if not applied.result.is_joint:
             return applied.result
-        replica = self._replica(group)
+        replica = self._require_replica(group)
         _, newest = replica.configurations[-1]
         if not newest.is_joint:
             return newest
@@ -276,7 +285,7 @@ class Host(HostView):
         """Transfers leadership to the voter on `to`, or to the best one if None, and returns the new leader's node.
         Raises NotLeader, NotFound, Conflict, SafetyRefused, or DeadlineExceeded if no voter took over.
         """
-        replica = self._replica(group)
+        replica = self._require_replica(group)
         if to == self._node and replica.soft.role is Role.LEADER:
             return self._node
         self._engine.wake(group)
@@ -290,13 +299,15 @@ class Host(HostView):
         across restarts, the replica votes but does not lead, serve or apply. Transfer leadership first. It is
         idempotent. Raises SafetyRefused for the only voter, NotFound or StorageFailed.
         """
-        await self._quarantines.begin(self._replica(group), reason)
+        await self._quarantines.begin(self._require_replica(group), reason)
 
     async def examine(self, group: GroupId, work: Callable[[StateMachine], T]) -> T:
-        """Runs a short `work` on the state machine's queue, between batches. Raises NotFound, Unavailable, or whatever
-        `work` raises. Corrupt also stops the replica, and StorageFailed stops the node.
+        """Calls `work` with the group's state machine, and returns the result.
+
+        `work` runs on the machine's queue between batches of entries, so it must be short. Raises NotFound,
+        Unavailable, or whatever `work` raises. Corrupt also stops the replica, and StorageFailed stops the node.
         """
-        return await self._quarantines.run_on_machine(self._replica(group), work)
+        return await self._quarantines.run_on_machine(self._require_replica(group), work)
 
     def set_alarm(self, group: GroupId, alarm: str | None) -> None:
         """Reports a fault that the cluster cannot repair by itself in the group's status. None clears it."""
@@ -321,7 +332,7 @@ class Host(HostView):
         Raises Busy (a long reader keeps the checkpoint from finishing, or a compaction is under way), NoSpace,
         Unavailable, NotFound (no such group here).
         """
-        return await self._compaction.compact_now(self._replica(group))
+        return await self._compaction.compact_now(self._require_replica(group))
 
     async def force_sole_voter(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None:
         """Makes the local replica the only voter, with its log up to `last`. This bypasses Raft, so it is only for
@@ -351,10 +362,10 @@ class Host(HostView):
         self._lifecycle.abandon_replica(group)
 
     async def _propose(self, group: GroupId, body: ProposalBody, deadline: float) -> Applied:
-        replica = self._replica(group)
+        replica = self._require_replica(group)
         return await submit(replica, body, deadline, engine=self._engine, persister=self._persister, clock=self._clock)
 
-    def _replica(self, group: GroupId) -> Replica:
+    def _require_replica(self, group: GroupId) -> Replica:
         """Returns the group's replica. Raises NotFound, or Unavailable if it is broken or stopping."""
         if self._stopped or group in self._engine.broken:
             raise make_stopped_error(group)
@@ -368,11 +379,11 @@ class Host(HostView):
         if replica is not None:
             self._transfers.start(replica, offer)
 
-    async def _transfer(self, group: GroupId, deadline: float) -> NodeId:
+    async def _transfer_to_any_voter(self, group: GroupId, deadline: float) -> NodeId:
         """Transfers leadership to any suitable voter."""
         return await self.transfer(group, None, deadline=deadline)
 
-    def _housekeep(self, now: float) -> None:
+    def _run_housekeeping(self, now: float) -> None:
         """Checks disk latency, deletes stale snapshots, and starts the compactions that are due."""
         self._ticks += 1
         if self._ticks % HOUSEKEEPING_TICKS:

@@ -39,7 +39,10 @@ class HostView:
     _reported_full: tuple[str, float] | None = None
 
     def missing(self, group: GroupId) -> Mapping[NodeId, Absence]:
-        """Returns the member nodes whose replica is missing or broken and needs replacing. Only the leader knows."""
+        """Returns the member nodes whose replica is missing or broken and needs replacing.
+
+        The result is empty unless this node leads the group.
+        """
         replica = self._engine.replicas.get(group)
         if replica is None or replica.soft.role is not Role.LEADER:
             return {}
@@ -90,7 +93,10 @@ class HostView:
         return NodeId(0) if replica is None else replica.leadership.node
 
     def silent_seconds(self, group: GroupId) -> float | None:
-        """Returns the seconds since the replica last led or heard from a leader, or None if not since startup."""
+        """Returns the seconds since the replica last led or heard from a leader.
+
+        Returns None if neither has happened since startup.
+        """
         replica = self._engine.replicas.get(group)
         contact_at = float("-inf") if replica is None else max(replica.heard_leader, replica.led_at)
         return None if contact_at == float("-inf") else self._clock.monotonic() - contact_at
@@ -154,18 +160,18 @@ class HostView:
         """Registers gauges for all local replicas until the result is closed. Reading them wakes no group."""
         replicas = self._engine.replicas
 
-        def roles() -> Reading:
+        def count_roles() -> Reading:
             counts = Counter(replica.soft.role for replica in replicas.values())
             return [(counts[role], {"role": role.name.lower()}) for role in Role]
 
-        def apply_lags() -> Reading:
+        def read_apply_lags() -> Reading:
             return [
                 (max(0, replica.core.get_commit_index() - replica.applier.applied), {"group": group})
                 for group, replica in replicas.items()
                 if not replica.witness
             ]
 
-        def follower_lags() -> Reading:
+        def read_follower_lags() -> Reading:
             return [
                 (replica.core.follower_lag(), {"group": group})
                 for group, replica in replicas.items()
@@ -173,12 +179,12 @@ class HostView:
             ]
 
         watches = ExitStack()
-        watches.callback(GROUPS.watch(roles))
+        watches.callback(GROUPS.watch(count_roles))
         watches.callback(
             TERM.watch(lambda: [(replica.soft.term, {"group": group}) for group, replica in replicas.items()])
         )
-        watches.callback(APPLY_LAG.watch(apply_lags))
-        watches.callback(FOLLOWER_LAG.watch(follower_lags))
+        watches.callback(APPLY_LAG.watch(read_apply_lags))
+        watches.callback(FOLLOWER_LAG.watch(read_follower_lags))
         return watches
 
     def _leadership(self, group: GroupId) -> Leadership:

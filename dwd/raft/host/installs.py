@@ -1,7 +1,7 @@
 """Installs snapshots, either at the core's request or to end a quarantine.
 
 During an install that the core requested, later writes and applies wait, to preserve write order (`Effects`, step 2).
-An install that ends a quarantine leaves the log alone, and only advances the state machine within it.
+An install that ends a quarantine leaves the log alone, and only advances the state machine to a position in the log.
 """
 
 from __future__ import annotations
@@ -67,7 +67,10 @@ class Installs:
 
     @contextmanager
     def provide_file(self, snapshot: SnapshotMeta, path: Path) -> Iterator[None]:
-        """Makes the file available to `begin` within the block, and deletes it if no install starts."""
+        """Makes a fetched snapshot file available to `begin` during the `with` block.
+
+        The file is deleted if no install starts.
+        """
         self._fetched = (snapshot, path)
         try:
             yield

@@ -22,7 +22,10 @@ class Election:
 
 
 class Leadership:
-    """This node's view of a group's leader. It outlives the replica, and reports 0 while there is none."""
+    """This node's view of a group's leader.
+
+    The view outlives the local replica. While there is no local replica, the leader is reported as node 0.
+    """
 
     def __init__(self, node: NodeId) -> None:
         self._self = node
