@@ -41,7 +41,10 @@ class HostOptions:
     hand_over_seconds: float = 2.0
     """How long a stopping node may take to transfer its leaderships. 0 disables this."""
     slow_sync_seconds: float = 0.5
-    """A leader whose p99 log write latency exceeds this transfers to a faster node. 0 disables this."""
+    """A leader whose p99 log write latency exceeds this limit transfers leadership to a faster node.
+
+    A limit of 0 disables these transfers.
+    """
     machines_open_max: int = 64
     """The limit on open state machines. The least recently used one is closed first."""
     apply_entries_max: int = 1_024

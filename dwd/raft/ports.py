@@ -99,7 +99,7 @@ class StateMachine(Protocol):
         ...
 
     def rest(self) -> None:
-        """Releases files and memory. The next call reopens them."""
+        """Closes the machine's files and frees its memory while it is idle. The next call reopens the files."""
         ...
 
     def close(self) -> None: ...
@@ -113,7 +113,10 @@ class StateMachine(Protocol):
 
 @runtime_checkable
 class CostlyEntries(Protocol):
-    """An optional addition to `StateMachine`. The host gathers entries into batches for a machine without it."""
+    """An optional addition to `StateMachine`, with which a machine can turn off the batching delay.
+
+    If a machine does not implement this protocol, the host may delay entries to apply them in larger batches.
+    """
 
     def expects_costly_entries(self) -> bool:
         """Returns whether the next entries may be slow to apply, and should not be delayed. It is thread-safe."""
@@ -142,7 +145,10 @@ class Doubt(Enum):
 
     NONE = "none"
     TAIL = "tail"
-    """A damaged final batch was truncated. See `dwd.raft.core.unverified_tail` for the limits until it is verified."""
+    """A damaged final batch was truncated.
+
+    `dwd.raft.core.unverified_tail` describes how the replica is restricted until its log tail is verified.
+    """
     CORRUPT = "corrupt"
     """A damaged batch is followed by valid ones. The replica must be rebuilt under a new ID."""
 
@@ -186,7 +192,8 @@ class LogStore(Protocol):
     async def compact(self, group: GroupId, position: SnapshotMeta) -> None:
         """Discards entries up to `position.index`, which must be durable elsewhere, and deletes unused segments.
 
-        Returns once that is durably recorded. If the log accepts no writes now, it is left to the next compaction.
+        Returns once the compaction is durably recorded. If the log currently accepts no writes, the entries stay until
+        the next compaction.
         """
         ...
 

@@ -55,7 +55,7 @@ class Progress:
         self.commit_sent = LogIndex(0)
         self.acked_round = 0
         self.promised_round = 0
-        """The last round whose answer promised to vote for nobody else."""
+        """The last heartbeat round in which the peer promised not to vote for another candidate."""
         self.silent_ticks = 0
         """Ticks since the peer last replied."""
         self.reluctant = False

@@ -132,6 +132,7 @@ def _reply(state: State, waiting: WaitingRead, index: LogIndex, *, refused: bool
 
 
 def _wait(state: State, waiting: WaitingRead) -> None:
+    """Answers the read immediately under a valid lease, or queues it for the next heartbeat round."""
     reads = state.leader_reads
     if waiting.index_min == 0 and lease.is_lease_valid(state):
         _answer(state, waiting, state.commit)

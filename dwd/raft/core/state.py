@@ -38,7 +38,7 @@ class UnverifiedTail:
     """The state kept while the log may lack entries that this replica acknowledged. See `unverified_tail.py`."""
 
     voted_term: Term = ZERO_TERM
-    """The last term in which a vote was granted for the first time since this start."""
+    """The last term in which this replica cast a new vote since startup. A repeated vote does not count."""
     request: ReadId | None = None
     """The confirmation request in flight."""
     request_ticks: int = 0

@@ -84,7 +84,7 @@ class ClockProbe:
                 continue
 
     def _update_idle_state(self) -> None:
-        """Tells the guard whether the cluster is quiet, apart from brief activity."""
+        """Tells the clock guard whether the cluster was idle within the last RENEW_SECONDS."""
         now = self._clock.monotonic()
         if self._engine.pulse.is_quiet:
             self._quiet_at = now

@@ -73,15 +73,10 @@ class Host(HostView):
         bulk: Lanes | None = None,
         clocks: PeerClocks | None = None,
     ) -> None:
-        """Builds the host without starting it.
-
-        `machines` opens or creates a group's state machine, and `discard_machine` deletes any of that machine's files.
-        Both run on the work queues in `lanes`.
-
-        `snapshots` is the directory for snapshots in transit. Only partial downloads in it survive a restart. `bulk`
-        holds the work queues that copy and receive snapshots, and defaults to `lanes`.
-
-        `on_fatal` is called once if the node must stop. Without `clocks`, the local clock is always trusted.
+        """`machines` opens or creates a group's state machine, and `discard_machine` deletes that machine's files. Both
+        run on `lanes`. `snapshots` is the directory for snapshots in transit, where only partial downloads survive a
+        restart. Snapshots are copied and received on the `bulk` work queues, which default to `lanes`. `on_fatal` is
+        called once if the node must stop. Without `clocks`, the local clock is always trusted.
         """
         self._node = node
         self._log = log

@@ -92,12 +92,14 @@ class Lifecycle:
             witness = member.role is MemberRole.WITNESS
             if not witness:
                 await self._require_no_data(group)
-            await self._begin(group, member.replica, FIRST_HARD_STATE, (first_entry(configuration),), witness=witness)
+            await self._create_replica(
+                group, member.replica, FIRST_HARD_STATE, (first_entry(configuration),), witness=witness
+            )
 
     async def bootstrap_with_state(self, group: GroupId, replica: ReplicaId, make: Callable[[], SnapshotMeta]) -> None:
         """Creates a group with an initial state.
 
-        The state is durable before the log records the group. State left by a crash in between is discarded.
+        The state is durable before the log records the group. State left by a crash between the two is discarded.
         """
         async with self._get_lock(group):
             if group in self._engine.replicas or group in self._engine.broken:
@@ -109,7 +111,7 @@ class Lifecycle:
                 write = LogWrite(group=group, replica=replica, hard_state=hard_state, reset=first)
                 await self._context.log.write([write])
                 self._unopened[group] = _describe_reset_log(write)
-            await self._open(self._unopened[group])
+            await self._open_replica(self._unopened[group])
             del self._unopened[group]
             self._engine.replicas[group].core.campaign_early()
 
@@ -127,9 +129,9 @@ class Lifecycle:
                 raise Conflict(
                     "raft.replica_in_use", "this node already has a working replica of the group", group=group
                 )
-            await self._forget(group)
+            await self._delete_replica(group)
             self._given_up.discard(group)
-            await self._begin(group, replica, EMPTY_HARD_STATE, (), witness=witness)
+            await self._create_replica(group, replica, EMPTY_HARD_STATE, (), witness=witness)
 
     async def drop(self, group: GroupId, replica: ReplicaId | None = None) -> None:
         """Deletes the group's local replica. If `replica` is given, its ID must match."""
@@ -138,7 +140,7 @@ class Lifecycle:
             broken = self._engine.broken.get(group)
             local_id = present.id if present is not None else broken.replica if broken is not None else None
             if replica in (None, local_id):
-                await self._forget(group)
+                await self._delete_replica(group)
 
     async def force_sole_voter(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None:
         """Restarts the local replica as the only voter, keeping its log (`dwd.raft.quorum_loss.sole_voter`).
@@ -169,7 +171,7 @@ class Lifecycle:
             finally:
                 lane.close(machine.close)
                 await lane.closed()
-            await self._open(_describe_reset_log(write))
+            await self._open_replica(_describe_reset_log(write))
 
     reseat = force_sole_voter  # its name in 1.1
 
@@ -202,7 +204,7 @@ class Lifecycle:
         finally:
             machine.close()
 
-    async def _begin(
+    async def _create_replica(
         self, group: GroupId, replica: ReplicaId, hard_state: HardState, entries: tuple[Entry, ...], *, witness: bool
     ) -> None:
         """Creates a replica. It is recorded in the log first, so a crash leaves no partial replica."""
@@ -219,7 +221,7 @@ class Lifecycle:
             doubt=Doubt.NONE,
             witness=witness,
         )
-        await self._open(fresh)
+        await self._open_replica(fresh)
         _log.info("replica created", group=group, replica=replica, witness=witness)
 
     async def _open_or_mark_broken(self, log: RecoveredLog) -> None:
@@ -230,34 +232,34 @@ class Lifecycle:
         try:
             if log.doubt is Doubt.CORRUPT:
                 raise Corrupt("raft.log_corrupt", "the log of this replica has gaps", group=log.group)
-            await self._open(log)
+            await self._open_replica(log)
         except (StorageFailed, Busy):
             raise
         except DwError as error:
             _log.critical("group cannot serve on this node", group=log.group, error=str(error))
             self._engine.broken[log.group] = Broken(replica=log.replica, error=error, last=None)
 
-    async def _open(self, log: RecoveredLog) -> None:
+    async def _open_replica(self, log: RecoveredLog) -> None:
         lane = self._lanes.lane(f"group-{log.group}")
         machine = None
         try:
-            machine = await lane.submit(partial(self._machine, log))
+            machine = await lane.submit(partial(self._open_machine, log))
             position = await lane.submit(machine.position)
             log, write = reconcile(log, position)
             if write is not None:
                 _log.warning("log reset to the state machine's position", group=log.group)
                 await self._context.log.write([write])
-            self._run(log, machine, position, lane)
+            self._start_replica(log, machine, position, lane)
         except BaseException:
             if machine is not None:
                 lane.close(machine.close)
             raise
         self._lane_of[log.group] = lane
 
-    def _machine(self, log: RecoveredLog) -> StateMachine:
+    def _open_machine(self, log: RecoveredLog) -> StateMachine:
         return WitnessMachine(log.compacted) if log.witness else self._machines(log.group)
 
-    def _run(self, log: RecoveredLog, machine: StateMachine, position: SnapshotMeta, lane: Lane) -> None:
+    def _start_replica(self, log: RecoveredLog, machine: StateMachine, position: SnapshotMeta, lane: Lane) -> None:
         history = configurations(log, position.index)
         core = Node(
             group=log.group,
@@ -302,8 +304,11 @@ class Lifecycle:
         if replica is not None:
             replica.on_applied(entries, results)
 
-    async def _forget(self, group: GroupId) -> None:
-        """Deletes a replica, log first. A state machine left by a crash is discarded at the next creation."""
+    async def _delete_replica(self, group: GroupId) -> None:
+        """Deletes a replica's log, and then its state machine.
+
+        If a crash leaves the state machine behind, it is discarded when the replica is next created.
+        """
         replica = self._engine.replicas.pop(group, None)
         self._engine.broken.pop(group, None)
         self._unopened.pop(group, None)
@@ -340,9 +345,10 @@ def _describe_reset_log(write: LogWrite) -> RecoveredLog:
 
 
 def first_entry(configuration: Configuration) -> Entry:
-    """Returns a new group's first entry, which is identical on all initial voters and has a leaderless term.
+    """Returns a new group's first entry, which holds its configuration.
 
-    As a log entry, it also delivers the configuration to the state machine and to later learners.
+    The entry is identical on all initial voters, and belongs to a term that never has a leader. Being in the log, the
+    configuration also reaches the state machine and learners that join later.
     """
     return Entry(
         index=LogIndex(1),

@@ -89,7 +89,10 @@ class Persister:
         """When the refusal began, in monotonic seconds."""
 
     def queue(self, write: LogWrite | None, done: Callable[[], None]) -> None:
-        """Queues `write`, and calls `done` once it and all earlier writes are durable. A failure skips `done`."""
+        """Queues `write`, and calls `done` once this write and all earlier ones are durable.
+
+        `done` is not called if the write fails.
+        """
         if not self._pending or self._pending[-1].bytes >= WRITE_BYTES_MAX:
             self._pending.append(_Batch())
         batch = self._pending[-1]
@@ -138,7 +141,7 @@ class Persister:
         try:
             written = self._log.write(batch.writes)
         except (NoSpace, Busy) as error:
-            self._refuse(error)
+            self._pause_writes(error)
             self._finish_batch(batch, _WriteState.REFUSED)
         else:
             self._tasks.spawn_around(self._await_write(batch, written, began), written, name="persist")
@@ -147,7 +150,7 @@ class Persister:
         try:
             await written
         except (NoSpace, Busy) as error:
-            self._refuse(error)
+            self._pause_writes(error)
             self._finish_batch(batch, _WriteState.REFUSED)
             return
         now = self._clock.monotonic()
@@ -159,7 +162,7 @@ class Persister:
             self._pace.record_write(now - began, now)
         self._finish_batch(batch, _WriteState.DURABLE)
 
-    def _refuse(self, error: NoSpace | Busy) -> None:
+    def _pause_writes(self, error: NoSpace | Busy) -> None:
         self._refused = True
         pause = BUSY_RETRY_SECONDS if isinstance(error, Busy) else SPACE_RETRY_SECONDS
         self._retry_at = self._clock.monotonic() + pause

@@ -60,7 +60,7 @@ class Proposals:
         self._last_id = 0
         self._waiting_bytes = 0
         self._uncommitted = LogIndex(0)
-        """The last index of the uncommitted round, or 0 if there is none."""
+        """The last index of the batch of proposals that awaits its commit, or 0 if there is none."""
 
     def __len__(self) -> int:
         return len(self._waiting) + len(self._handed) + len(self._placed)
@@ -99,7 +99,7 @@ class Proposals:
         return len(self._waiting) >= ROUND_COUNT or self._waiting_bytes >= ROUND_BYTES
 
     def take_batch(self, count_max: int) -> list[Proposal]:
-        """Assigns IDs to the next proposals and returns them, skipping canceled or expired ones."""
+        """Dequeues the next proposals, assigns their IDs and returns them. Skips canceled and expired proposals."""
         batch: list[Proposal] = []
         waiting = self._waiting
         while waiting and len(batch) < count_max:
@@ -144,7 +144,7 @@ class Proposals:
                 proposal.fail(answer.error)
 
     def applied(self, entries: Sequence[Entry], results: Sequence[object]) -> None:
-        """Resolves each entry's proposal with the corresponding result."""
+        """Reports that `entries` were applied, and passes each result to the caller that proposed the entry."""
         placed = self._placed
         if not placed:
             return

@@ -52,10 +52,13 @@ class QuietMode:
         self._is_enabled = options.hibernate_seconds > 0 and self._grace_seconds < self._pulse_seconds
         self._idle_ticks = 0
         self._idle_nodes: set[NodeId] = set()
-        """The nodes that have reported no activity since the last pulse, or since this one became idle."""
+        """The nodes that have reported no activity since the last pulse, or since this node became idle."""
         self._leader = NO_NODE
         self.partners: set[NodeId] = set()
-        """The nodes that exchange pulses with this one: the control leader, or all others on that leader."""
+        """The nodes that exchange pulses with this node.
+
+        On the control group's leader, these are all other nodes. On any other node, the only partner is that leader.
+        """
         self._is_pulse_received = False
         self.ticked_at = -inf
         self._reading_since = inf
@@ -71,7 +74,7 @@ class QuietMode:
             self.pulse.fire()
 
     def tick(self, now: float, awake: Collection[Replica]) -> None:
-        """Counts an ordinary tick, and sends the Beats that are due."""
+        """Counts an ordinary tick, and sends the node heartbeats that are due."""
         if self._is_enabled and all(map(self._is_steady, awake)) and self._refresh_partners():
             self._idle_ticks += 1
         else:
@@ -97,7 +100,7 @@ class QuietMode:
             self._idle_nodes.discard(node)
             if self.pulse.is_quiet:
                 self.resume(beat.late)
-                self._count_silence(beat.late)
+                self._mark_late_nodes_silent(beat.late)
         elif self._is_idle():
             self._idle_nodes.add(node)
 
@@ -121,11 +124,11 @@ class QuietMode:
             self.resume()
         elif late := self.partners - self._idle_nodes:
             self.resume(late)
-            self._count_silence(late)
+            self._mark_late_nodes_silent(late)
         return self.pulse.is_quiet
 
     def send_pulse(self, now: float) -> int:
-        """Sends the pulse, or the answer to it. Returns the number of ticks that it replaces."""
+        """Sends the pulse, or the reply to the leader's pulse. Returns how many ticks the pulse replaces."""
         ticks = int(min(now - self.ticked_at, self._pulse_seconds) / self._tick_seconds)
         self.ticked_at, self._is_pulse_received = now, False
         self._idle_nodes.clear()
@@ -149,9 +152,10 @@ class QuietMode:
         return not (is_impaired or replica.proposals.has_waiting()) and replica.core.is_steady()
 
     def _refresh_partners(self) -> bool:
-        """Updates `partners`. Returns whether the control leader is unchanged and watches all hibernation peers.
+        """Updates `partners`, and returns whether pulses could replace ticks.
 
-        Those peers must also have been heard from recently, and agree on which groups hibernate.
+        The control group's leader must be unchanged, and must watch every node that shares a hibernating group with
+        this node. Those nodes must also have been heard from recently, and agree on which groups hibernate.
         """
         control = self._replicas.get(CONTROL_GROUP)
         if control is None or control.dormant:
@@ -161,7 +165,7 @@ class QuietMode:
         self.partners = others if self._leader == self._node else others & {self._leader}
         return previous == self._leader != NO_NODE and self._hibernation.are_peers_in_sync(others)
 
-    def _count_silence(self, late: Collection[NodeId]) -> None:
+    def _mark_late_nodes_silent(self, late: Collection[NodeId]) -> None:
         """Counts the time since the last pulse as silence of the late nodes, unless that could break a lease."""
         if self._options.lease_reads:
             return

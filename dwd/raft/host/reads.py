@@ -91,6 +91,7 @@ class Reads:
                 self._fail(batch[1], answer.error)
 
     def applied(self, index: LogIndex) -> None:
+        """Reports that the state machine has applied `index`, and completes the reads that waited for it."""
         while self._applying and self._applying[0][0] <= index:
             self._resolve(heapq.heappop(self._applying)[2], index)
 

@@ -100,7 +100,7 @@ class Replica:
             elif parcel.target != self.id:
                 self._routes.reply_absent(node, parcel)
             elif isinstance(parcel, Absent):
-                self._note_absence(parcel)
+                self._record_absence(parcel)
             elif isinstance(parcel, Nap | NapReply):
                 self._context.nap(self.group, node, parcel)
             elif not isinstance(parcel, Beat | Pace):
@@ -160,7 +160,7 @@ class Replica:
                 self._begin_reads()
             if not self.core.has_effects():
                 return
-            self._perform(self.core.take_effects())
+            self._perform_effects(self.core.take_effects())
 
     def _begin_reads(self) -> None:
         """Starts a round for the local reads, unless one is already in flight."""
@@ -177,7 +177,7 @@ class Replica:
 
     # -- effects ------------------------------------------------------------------------------------------------
 
-    def _perform(self, effects: Effects) -> None:
+    def _perform_effects(self, effects: Effects) -> None:
         if effects.messages_now:
             self._routes.send(effects.messages_now)
         if not self.installs.defer_if_installing(effects):
@@ -192,7 +192,10 @@ class Replica:
             self._context.fetch_snapshot(self.group, effects.offer)
 
     def _answer(self, effects: Effects) -> None:
-        """Notifies callers. Acceptances come first, so a loss of leadership turns them into unknown outcomes."""
+        """Notifies the callers that wait for proposals and reads.
+
+        Accepted proposals are recorded first, so that a loss of leadership fails them with OutcomeUnknown.
+        """
         if effects.accepted:
             self.proposals.record_accepted(effects.accepted)
         if effects.refused:
@@ -211,7 +214,7 @@ class Replica:
             )
 
     def _persist(self, effects: Effects) -> None:
-        """Performs steps 2 to 4 of `Effects`, after any snapshot is installed."""
+        """Writes the effects to the log and queues committed entries, after any snapshot is installed."""
         self.log_work.persist(effects)
         if effects.entries and any(entry.kind is EntryKind.CONFIGURATION for entry in effects.entries):
             self.refresh_routes()
@@ -357,6 +360,7 @@ class Replica:
                 self.process_pending()
 
     def snapshot_abandoned(self) -> None:
+        """Tells the core that the offered snapshot will not be installed, so the leader can offer it again."""
         self.core.abandon_snapshot()
         self._context.stir(self.group)
 
@@ -370,7 +374,7 @@ class Replica:
 
     # -- routing to peers ---------------------------------------------------------------------------------------
 
-    def _note_absence(self, absent: Absent) -> None:
+    def _record_absence(self, absent: Absent) -> None:
         if self.soft.role is Role.LEADER and absent.source not in self.absent:
             _log.warning("replica is missing", **self.names(), missing=absent.source, reason=absent.reason.name.lower())
             changes.notify()

@@ -55,7 +55,7 @@ class SlowDisk:
         self._poor_links_until = float("-inf")
 
     def note_poor_links(self) -> None:
-        """Treats the node like one with a slow disk, for a while."""
+        """Moves leaderships off this node and avoids new ones for POOR_LINKS_SECONDS, as for a slow disk."""
         self._poor_links_until = self._clock.monotonic() + POOR_LINKS_SECONDS
         self._transfer_leaderships(self._clock.monotonic())
 
@@ -66,7 +66,7 @@ class SlowDisk:
         """Shares the local latency with peers, and transfers leaderships if it is too high. Call it once a second."""
         seconds = self._pace.sync_seconds(now)
         if seconds is not None:
-            for node in self._peers():
+            for node in self._list_peers():
                 self._transport.send(node, NODES, [Pace(sync_us=int(seconds * 1_000_000))])
         if self._pace.update_status(now):
             log = _log.warning if self._pace.slow else _log.info
@@ -80,7 +80,7 @@ class SlowDisk:
         for unwatch in self._gauges:
             unwatch()
 
-    def _peers(self) -> set[NodeId]:
+    def _list_peers(self) -> set[NodeId]:
         nodes: set[NodeId] = set()
         for replica in self._engine.replicas.values():
             if not replica.dormant:
@@ -88,15 +88,18 @@ class SlowDisk:
         return nodes - {self._node}
 
     def _transfer_leaderships(self, now: float) -> None:
-        """Starts transfers for the groups led here. Hibernating groups write nothing, so they wait until they wake."""
+        """Starts a leadership transfer for each group that this node leads.
+
+        Hibernating groups write nothing, so they are not transferred until they wake.
+        """
         for group, replica in self._engine.replicas.items():
             if replica.dormant or replica.soft.role is not Role.LEADER or self._not_before.get(group, now) > now:
                 continue
             if len(replica.configurations[-1][1].voters()) > 1:
                 self._not_before[group] = now + (AGAIN_SECONDS if self._pace.slow else TRANSFER_SECONDS)
-                self._engine.spawn(group, self._hand_over(group), name="slow-disk")
+                self._engine.spawn(group, self._transfer_leadership(group), name="slow-disk")
 
-    async def _hand_over(self, group: GroupId) -> None:
+    async def _transfer_leadership(self, group: GroupId) -> None:
         reason = "slow disk" if self._pace.slow else "poor links"
         try:
             await self._transfer(group, self._clock.monotonic() + TRANSFER_SECONDS)

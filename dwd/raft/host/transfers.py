@@ -196,7 +196,7 @@ class Transfers:
 
     async def _attempt_fetch(self, replica: Replica, transfer: _Transfer) -> tuple[SnapshotMeta, Path]:
         """Makes one download attempt, resuming where the last one stopped."""
-        header = transfer.header or await self._open(replica, transfer)
+        header = transfer.header or await self._begin_download(replica, transfer)
         while transfer.offset < header.bytes_total:
             if replica.closed:
                 raise Unavailable("raft.replica_stopped", "the replica that requested the snapshot has stopped")
@@ -219,7 +219,7 @@ class Transfers:
         )
         return header.meta, path
 
-    async def _open(self, replica: Replica, transfer: _Transfer) -> SnapshotHeader:
+    async def _begin_download(self, replica: Replica, transfer: _Transfer) -> SnapshotHeader:
         """Gets the snapshot's header, reserves space, and seeds the file with local data."""
         request = replace(self._build_request(replica, transfer), ranged=True)
         async with aclosing(self._transport.fetch_snapshot(transfer.node, request)) as items:
@@ -294,7 +294,10 @@ class Transfers:
             raise Unavailable("raft.snapshot_refused", f"the sender cannot serve the snapshot: {error}") from error
 
     def _handle_digest_mismatch(self, transfer: _Transfer, header: SnapshotHeader) -> None:
-        """Compares all pages again after the first mismatch, and requests a newer copy after the second."""
+        """Prepares a retry after the downloaded file failed its digest check.
+
+        After the first failure, all pages are compared again. After the second, a newer snapshot is requested.
+        """
         if transfer.refuted:
             transfer.index_min = LogIndex(header.meta.index + 1)
             transfer.restart()

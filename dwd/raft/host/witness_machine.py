@@ -69,6 +69,7 @@ class WitnessMachine:
         return None
 
     def rest(self) -> None:
+        """Does nothing, because a witness has no files to release."""
         pass
 
     def close(self) -> None:

@@ -118,9 +118,9 @@ class LogSegments:
             if not isinstance(note, LogNote):
                 raise InvariantViolation(f"unexpected note of type {type(note).__name__} in the Raft log")
             for change in note.changes:
-                self._change(change)
+                self._apply_change(change)
 
-    def _change(self, change: Change) -> None:
+    def _apply_change(self, change: Change) -> None:
         match change:
             case LogWrite():
                 bounds = self._bounds.get(change.group)

@@ -35,7 +35,7 @@ class GroupIndex:
         self.first = compacted.index + 1
         self.bytes = 0
         self.submitted_last: int = compacted.index
-        """The last index submitted for writing. `last` reaches it once it is durable."""
+        """The last index submitted for writing. `last` reaches this index once the write is durable."""
         self._segments = array("I")
         self._offsets = array("I")
         self._lengths = array("I")

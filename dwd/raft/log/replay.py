@@ -48,7 +48,11 @@ class _ReplayedEntry:
 
 @dataclass(slots=True, kw_only=True)
 class _Group:
-    """A group's log during replay. `held` ends at `bounds.last_index`. Earlier gaps are detected at the end."""
+    """A group's log during replay.
+
+    `held` contains the replayed entries, and ends at `bounds.last_index`. Entries missing before `held` are detected
+    when the replay ends.
+    """
 
     bounds: GroupBounds
     held: deque[_ReplayedEntry] = field(default_factory=deque)
@@ -110,6 +114,7 @@ class _Group:
             self.held.popleft()
 
     def doubt(self) -> Doubt:
+        """Returns whether the replayed log is complete, has an unverified tail, or is corrupt."""
         doubts = {self.bounds.doubt, self.suspect}
         if Doubt.CORRUPT in doubts or self.first_held > self.bounds.compacted.index + 1:
             return Doubt.CORRUPT
@@ -203,13 +208,13 @@ class Replay:
             case RecordKind.DROPPED:
                 self._groups.pop(name, None)
             case RecordKind.GROUP:
-                self._open(decode_group_opening(name, replica, payload))
+                self._apply_opening_record(decode_group_opening(name, replica, payload))
             case RecordKind.OPENED:
                 return
             case _:
                 raise Corrupt("raft.log_record", f"unknown frame type {header.kind} in the Raft log")
 
-    def _open(self, opening: GroupOpening) -> None:
+    def _apply_opening_record(self, opening: GroupOpening) -> None:
         group = self._groups.get(opening.group)
         if group is None or group.bounds.replica != opening.replica:
             self._groups[opening.group] = _Group(bounds=bounds_of(opening))

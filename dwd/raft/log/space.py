@@ -16,7 +16,10 @@ SEGMENT_BYTES_MIN = MIB
 SEGMENTS_IN_FREE_SPACE = 32
 SMALL_SEGMENTS_MAX = 8
 KEPT_MS = 86_400_000
-"""A segment is released this long after its last entry. Quiet groups would otherwise keep the log at its budget."""
+"""A segment is released this long after its last entry was written.
+
+Without this limit, rarely written groups would retain old segments until the log reached its byte budget.
+"""
 
 
 def fit_segment_bytes(free_bytes: int, segment_bytes: int) -> int:
@@ -57,9 +60,10 @@ class LogSpace:
             self._appender.seal(last.segment)
 
     def find_last_excess_segment(self, segments: Sequence[int]) -> int:
-        """Returns the newest of the log's segments that is too old or exceeds the budget, or 0.
+        """Returns the newest of the log's segments that is too old or exceeds the byte budget, or 0.
 
-        Half of the budget stays, because a follower that misses entries needs a snapshot, and that needs space.
+        A log over its budget is only reduced to half of the budget. A follower that misses discarded entries needs a
+        snapshot, which also takes disk space.
         """
         size, budget = self._policy.allocate_bytes, self._budget_bytes
         if size < self._policy.segment_bytes:

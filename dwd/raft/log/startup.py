@@ -32,7 +32,10 @@ IDENTITY_NAME = "journal-id"
 
 @frozen
 class Opened:
-    """A log that is ready for writes. `segments` lists those with a durable opening, oldest first."""
+    """A log that is ready for writes.
+
+    `segments` lists the segments whose opening records are durable, oldest first.
+    """
 
     policy: LogSegments
     appender: Appender
@@ -78,7 +81,7 @@ def open_log(
     if fresh_segment:
         tail = Tail(segment=max(paths) + 1, offset=0, sequence=tail.sequence)
     elif tail.offset and policy.allocate_bytes < segment_bytes:
-        _trim(files, paths[tail.segment], align_up(tail.offset, sector_bytes))
+        _free_unwritten_space(files, paths[tail.segment], align_up(tail.offset, sector_bytes))
     appender = Appender(files=files, policy=policy, journal=journal, tail=tail, sector_bytes=sector_bytes)
     segments = replay.segments
     if fresh_segment:
@@ -99,7 +102,7 @@ def open_log(
     )
 
 
-def _trim(files: Files, path: Path, length: int) -> None:
+def _free_unwritten_space(files: Files, path: Path, length: int) -> None:
     """Returns the unwritten end of a segment to the file system, so that a node can start on a full disk."""
     with closing(files.open(path)) as file:
         if file.size() > length + SEGMENT_BYTES_MIN:

@@ -139,7 +139,7 @@ class RaftLog:
         self._recovered.clear()
 
     def write(self, writes: Sequence[LogWrite]) -> Coroutine[Any, Any, None]:
-        """Submits the writes immediately. A task would start one iteration late on a busy event loop."""
+        """Submits the writes now, and returns an awaitable. A task would start one loop iteration late."""
         return _await_all([self._submit(part) for part in _split_submissions(writes, self._options.batch_bytes)])
 
     async def read(self, group: GroupId, first: LogIndex, last: LogIndex, bytes_max: int) -> tuple[Entry, ...]:
@@ -172,7 +172,7 @@ class RaftLog:
         if index is None or self._groups.get(group) is not index or position.index <= index.compacted.index:
             return
 
-        def done(_: Sequence[Position], error: DwError | None) -> None:
+        def on_written(_: Sequence[Position], error: DwError | None) -> None:
             if error is None and self._groups.get(group) is index:
                 index.compact(position)
                 self._recovered.pop(group, None)
@@ -181,7 +181,7 @@ class RaftLog:
         frame = compacted_frame(group, index.replica, position)
         note = LogNote(changes=(Compaction(group=group, position=position),))
         try:
-            _ = await self._writer.submit([frame], note=note, done=done)
+            _ = await self._writer.submit([frame], note=note, done=on_written)
         except (Busy, NoSpace, StorageFailed):
             _log.info("log compaction deferred", group=group)
 
@@ -208,7 +208,7 @@ class RaftLog:
         if index is None:
             return
 
-        def done(_: Sequence[Position], error: DwError | None) -> None:
+        def on_written(_: Sequence[Position], error: DwError | None) -> None:
             if error is None and self._groups.get(group) is index:
                 del self._groups[group]
                 self._recovered.pop(group, None)
@@ -216,7 +216,7 @@ class RaftLog:
 
         self._recent.forget(group)
         note = LogNote(changes=(Removal(group=group),))
-        _ = await self._writer.submit([dropped_frame(group, index.replica)], note=note, done=done)
+        _ = await self._writer.submit([dropped_frame(group, index.replica)], note=note, done=on_written)
 
     async def close(self) -> None:
         await self._writer.close()
@@ -229,21 +229,21 @@ class RaftLog:
         self._ticket += 1
         ticket = self._ticket
 
-        def done(positions: Sequence[Position], error: DwError | None) -> None:
+        def on_written(positions: Sequence[Position], error: DwError | None) -> None:
             if error is not None:
                 self._revert_submission(part, indexes)
                 return
             for write, sizes, index, position in zip(part.writes, part.sizes, indexes, positions, strict=True):
-                _place(index, write, sizes, position)
+                _index_write(index, write, sizes, position)
                 if write.entries:
                     self._space.note_entry(position.segment, write.entries[-1])
             self._space.note_written(positions[-1])
             self._track_segment(positions[-1].segment)
             self._recent.mark_durable(ticket)
 
-        future = self._writer.submit(part.frames, note=LogNote(changes=part.writes), done=done)
+        future = self._writer.submit(part.frames, note=LogNote(changes=part.writes), done=on_written)
         for write, index in zip(part.writes, indexes, strict=True):
-            self._note_submitted(write, index, ticket)
+            self._record_submitted(write, index, ticket)
         return future
 
     def _resolve_indexes(self, writes: Sequence[LogWrite]) -> list[GroupIndex]:
@@ -266,18 +266,18 @@ class RaftLog:
             indexes.append(index)
         return indexes
 
-    def _note_submitted(self, write: LogWrite, index: GroupIndex, ticket: int) -> None:
+    def _record_submitted(self, write: LogWrite, index: GroupIndex, ticket: int) -> None:
         if self._groups.get(write.group) is not index:
             self._groups[write.group] = index
-            self._forget(write.group)
+            self._evict_group(write.group)
         if write.reset is not None:
             index.submitted_last = write.reset.index
-            self._forget(write.group)
+            self._evict_group(write.group)
         if write.entries:
             index.submitted_last = write.entries[-1].index
             self._recent.append(write.group, write.entries, ticket)
 
-    def _forget(self, group: GroupId) -> None:
+    def _evict_group(self, group: GroupId) -> None:
         self._recent.forget(group)
         self._recovered.pop(group, None)
 
@@ -375,7 +375,7 @@ def _split_submissions(writes: Sequence[LogWrite], bytes_max: int) -> list[_Part
     return [part for part in parts if part.frames]
 
 
-def _place(index: GroupIndex, write: LogWrite, sizes: tuple[int, ...], position: Position) -> None:
+def _index_write(index: GroupIndex, write: LogWrite, sizes: tuple[int, ...], position: Position) -> None:
     """Adds a durable write to the index. Its entries are at the end of the frame's payload."""
     if write.reset is not None:
         index.reset(write.reset)

@@ -60,9 +60,9 @@ class Record:
     fenced_by: int = 0
     """The epoch of the recovery that excluded this node, or 0 if it is not fenced."""
     order: RecoveryOrder | None = None
-    """The order that is stored but not yet executed."""
+    """The recovery instructions that are stored but not yet executed."""
     done: RecoveryOrder | None = None
-    """The last order that this node executed."""
+    """The last recovery instructions that this node executed."""
 
 
 class Epochs:

@@ -41,7 +41,7 @@ class RecoveryHost(_GroupHost, Protocol):
 
 
 class Reseating(_GroupHost, Protocol):
-    """The form of `RecoveryHost` in 1.1."""
+    """The form that `RecoveryHost` had in release 1.1, where `force_sole_voter` was named `reseat`."""
 
     async def reseat(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None: ...
 
@@ -72,11 +72,11 @@ class Execution:
         """Stores the order. Raises Conflict if the local replicas changed since the plan was made."""
         async with self._lock:
             if self._epochs.current != order.epoch:
-                self._check(order)
+                self._check_replicas_unchanged(order)
             await self._epochs.prepare(order)
 
     async def obey(self) -> None:
-        """Executes the stored order, if any. Raises DwError, after which it can be retried."""
+        """Executes the stored recovery instructions, if any. Raises DwError, after which the call can be retried."""
         async with self._lock:
             order = self._epochs.order
             if order is None:
@@ -101,7 +101,7 @@ class Execution:
                 ordered_by=order.ordered_by,
             )
 
-    def _check(self, order: RecoveryOrder) -> None:
+    def _check_replicas_unchanged(self, order: RecoveryOrder) -> None:
         local = {replica.group: replica for replica in self.report().replicas}
         new_ids = {item.group: item.replica for item in order.get_installations(self._node)}
         for plan in order.plan.groups:

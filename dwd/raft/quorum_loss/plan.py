@@ -95,7 +95,10 @@ class GroupPlan:
     kept: LogIndex
     """The last index of the chosen log."""
     losses_possible: bool
-    """The voters that are gone, or unverified, could have committed entries after `kept` that nobody else has."""
+    """Whether missing voters, or voters with unverified log tails, could have committed entries after `kept`.
+
+    No other replica would have those entries.
+    """
 
 
 @frozen
@@ -115,7 +118,7 @@ class RecoveryPlan:
 
     @property
     def hash(self) -> str:
-        """A 32-digit hex digest. Live groups keep changing, so only their IDs affect it."""
+        """The plan's digest, as 32 hex digits. Live groups keep changing, so only their IDs are included."""
         return hashlib.sha256(json.dumps(asdict(self), sort_keys=True).encode()).hexdigest()[:32]
 
 

@@ -29,13 +29,15 @@ CHECKPOINT_PAUSE_SECONDS = 0.1
 async def apply_sole_voter_state(
     machine: StateMachine, lane: Lane, log: LogStore, *, group: GroupId, last: LogIndex, voter: Member, term: Term
 ) -> LogWrite:
-    """Durably applies the log and the new configuration, and returns the write that empties the log. Raises Conflict if
-    the log has changed, and Busy if a long read keeps the state from becoming durable.
+    """Durably applies the whole log and the new configuration to the state machine.
+
+    Returns the write that empties the log. Raises Conflict if the log has changed, and Busy if a long read keeps the
+    state from becoming durable.
     """
     configuration = Configuration(members=(voter,))
     position = await lane.submit(machine.position)
     if position.configuration != configuration:
-        position = await _apply_rest(machine, lane, log, group, position, last)
+        position = await _apply_remaining_entries(machine, lane, log, group, position, last)
         entry = Entry(
             index=LogIndex(position.index + 1),
             term=term,
@@ -50,7 +52,7 @@ async def apply_sole_voter_state(
     return LogWrite(group=group, replica=voter.replica, hard_state=hard_state, reset=position)
 
 
-async def _apply_rest(
+async def _apply_remaining_entries(
     machine: StateMachine, lane: Lane, log: LogStore, group: GroupId, position: SnapshotMeta, last: LogIndex
 ) -> SnapshotMeta:
     while position.index < last:
