@@ -1,7 +1,7 @@
 """Encodes a block into fragments, and rebuilds missing fragments.
 
 The code is systematic, so data fragments are plain slices of the block. While they are available nothing is decoded,
-and a block range maps to a few fragment ranges. The last ones are zero-padded to a common length, but readers never
+and a block range maps to a few fragment ranges. Short fragments are zero-padded to a common length, but readers never
 receive the padding.
 
 Callers verify pages when they read fragments, and the whole block after decoding. Encoding 4 MiB as 4+2 takes under 1
@@ -39,7 +39,10 @@ def encode(profile: Profile, block: Buffer, math: FragmentMath | None = None) ->
 def rebuild(
     profile: Profile, have: Mapping[int, Buffer], want: Sequence[int], math: FragmentMath | None = None
 ) -> list[Buffer]:
-    """Rebuilds the fragments in `want` from at least `profile.data` others, or from equal ranges of them."""
+    """Rebuilds the fragments whose indexes are in `want`.
+
+    `have` must hold at least `profile.data` fragments: either whole fragments, or the same byte range of each.
+    """
     if len(have) < profile.data:
         raise InvariantViolation("too few fragments to rebuild from", have=len(have), needed=profile.data)
     if profile.kind is Kind.COPIES:

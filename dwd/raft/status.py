@@ -14,7 +14,7 @@ class SnapshotProgress:
     """A snapshot transfer's progress, as the reporting side sees it.
 
     `bytes_total` is 0 until the sender's copy is ready. `bytes_done` counts what the receiver has, and `bytes_reused`
-    is the part that it already had.
+    is the part that the receiver had before the transfer.
     """
 
     source: NodeId
@@ -46,7 +46,7 @@ class MemberStatus:
     state: str
     """The replication state, which is "probe", "replicate" or "snapshot"."""
     caught_up: bool
-    """A learner that may be promoted now (known to the leader alone)."""
+    """Whether the member is current enough to be promoted from learner to voter. Only the leader knows."""
     last_contact_seconds: float
     """The time since the member's node was heard from. It is 0 for this node, and infinite without contact."""
     sending: SnapshotProgress | None = None

@@ -71,7 +71,7 @@ class Beat:
     """A per-node heartbeat that covers all hibernating groups shared with the receiver. Its group is `NODES`."""
 
     boot: int
-    """A random id of the sender's run. A new one shows that it has restarted and leads nothing."""
+    """A random ID of the sender's process. A new ID shows that the sender has restarted and leads no group."""
     resting: int
     """A digest of the hibernating groups that the sender leads and that have a member on the receiver."""
     activity: Activity = Activity.ACTIVE
@@ -137,7 +137,7 @@ class SnapshotHeader:
 class SnapshotChunk:
     """Up to CHUNK_BYTES of snapshot data, covered by `crc32c`.
 
-    `data` belongs at `offset`, or is split across `extents` if there are any. They ascend from `offset`.
+    `data` belongs at `offset`, or is split across `extents` if there are any. The extents ascend from `offset`.
     """
 
     offset: int

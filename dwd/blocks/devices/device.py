@@ -179,7 +179,7 @@ class Device:
         return Fetched(head=head, content=content)
 
     def record_read_error(self, key: FragmentKey, error: StorageFailed) -> DwError:
-        """Records a read error, and returns the error for the caller. Too many of them fail the device."""
+        """Records a read error, and returns the error to raise. Too many unreadable fragments fail the device."""
         self._count_error()
         self._unreadable.add(key)
         if len(self._unreadable) >= READ_ERRORS_MAX:
@@ -198,13 +198,14 @@ class Device:
         await self._run_append(self._require_writable().delete_copies([(copy.key, copy.copy) for copy in copies]))
 
     async def delete_leftovers(self, keys: Sequence[FragmentKey]) -> None:
-        """Deletes the fragments that repair did not write. After REPAIRED_MAX repairs the device stops tracking them,
-        so nothing is deleted and the leftovers become orphans.
+        """Deletes the given fragments, except any that repair wrote. The device tracks at most REPAIRED_MAX repaired
+        fragments. At that limit nothing is deleted, and the given fragments become orphans.
         """
         if len(self._repaired) < REPAIRED_MAX:
             await self.delete([key for key in keys if key not in self._repaired])
 
     async def held(self, blocks: Sequence[BlockId], *, verify: bool) -> tuple[HeldFragment, ...]:
+        """Lists this device's fragments of the given blocks. With `verify`, each fragment is read and checked."""
         return await list_held_fragments(self.volumes, blocks, self.get if verify else None)
 
     async def stats(self, *, recount: bool = True) -> DeviceStats:
@@ -253,9 +254,7 @@ class Device:
                     self.state, self.reason = DeviceState.READ_ONLY, f"{self.reason}; its file system became read-only"
 
     async def may_return(self) -> bool:
-        """Returns whether `reopen` may succeed: the index needs a rebuild, or the directory is present and writable
-        again. It never raises.
-        """
+        """Returns whether `reopen` may succeed: the index is damaged or the directory is usable. Never raises."""
         if self.poisoned:
             return False
         match self.state:

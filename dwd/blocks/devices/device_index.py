@@ -37,20 +37,20 @@ class IndexPlace:
 
     def open(self) -> tuple[FragmentIndex, bool]:
         """Returns the opened index, and whether it had to be recreated. Raises StorageFailed."""
-        self._refresh_copy()
+        self._refresh_scratch_copy()
         try:
-            return FragmentIndex(self._path(), self.journal, vfs=self.options.vfs), False
+            return FragmentIndex(self._resolve_path(), self.journal, vfs=self.options.vfs), False
         except IndexDamaged as error:
             _log.warning("fragment index is damaged and will be rebuilt", device=hex_id(self.device), error=str(error))
             return self.recreate(), True
 
     def recreate(self) -> FragmentIndex:
         """Replaces the index with an empty one, which is filled when the volumes are opened."""
-        path = self._path()
+        path = self._resolve_path()
         _remove_database(path)
         return FragmentIndex(path, self.journal, vfs=self.options.vfs)
 
-    def _refresh_copy(self) -> None:
+    def _refresh_scratch_copy(self) -> None:
         """Copies the index of a read-only device to the scratch directory, because rebuilding it would read the whole
         disk. Any older copy is removed. Raises NoSpace rather than fill the metadata disk.
         """
@@ -71,7 +71,7 @@ class IndexPlace:
             _log.warning("cannot copy the fragment index; rebuilding it", device=hex_id(self.device), error=str(error))
             _remove_database(str(copy))
 
-    def _path(self) -> str:
+    def _resolve_path(self) -> str:
         """Returns where the index is used. For a read-only device, that is the scratch directory."""
         if not self.read_only:
             return str(self.directory / INDEX)
@@ -94,8 +94,10 @@ class VolumeOpener:
     read_only: bool
 
     async def open(self, *, anew: bool, on_broken: Callable[[DwError], None]) -> tuple[Volumes, Recovered, bool]:
-        """Opens the volumes and index. The last result says whether the index was rebuilt. Pass `anew` if it is known
-        to be damaged. `on_broken` is called on later failures. Raises StorageFailed or Corrupt.
+        """Opens the volumes and their index.
+
+        Returns the volumes, the result of their recovery, and whether the index was rebuilt. Pass `anew` if the index
+        is known to be damaged. `on_broken` is called on later failures. Raises StorageFailed or Corrupt.
         """
         loop = asyncio.get_running_loop()
         place = IndexPlace(self.path, self.marker.device, self.marker.journal, self.options, self.read_only)

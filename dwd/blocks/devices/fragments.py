@@ -29,7 +29,7 @@ class Purpose(IntEnum):
     CLIENT = 0
     REPAIR = 1
     URGENT = 2
-    """Repair of a block that is one loss from unreadable."""
+    """Repair of a block that would become unreadable if one more fragment were lost."""
 
 
 @frozen(kw_only=False)
@@ -66,7 +66,11 @@ class Fetched:
 
 @frozen
 class HeldFragment:
-    """A stored fragment. `sound` is its verification result, or None if unchecked. `copy` changes on rewrite."""
+    """A stored fragment.
+
+    `sound` is whether the fragment passed verification, or None if it was not checked. `copy` identifies the stored
+    copy, and changes whenever the fragment is rewritten.
+    """
 
     key: FragmentKey
     length: int
@@ -123,7 +127,10 @@ class FragmentRouter:
     def __init__(self, topology: Topology, local: Fragments, remote: NodeFragments) -> None:
         self._topology, self._local, self._remote = topology, local, remote
         self.before_delete: Callable[[float], Awaitable[None]] | None = None
-        """May delay or refuse a delete. It receives the minimum seconds since the fragments were released."""
+        """An optional hook that is awaited before a delete, and may delay or refuse it.
+
+        Its argument is a lower bound on the seconds since the fragments were released.
+        """
 
     def put(self, fragment: PutFragment, *, deadline: float) -> Awaitable[None]:
         node = self._node(fragment.device)
@@ -174,6 +181,7 @@ class FragmentRouter:
     async def held(
         self, device: DeviceId, blocks: Sequence[BlockId], *, verify: bool, deadline: float
     ) -> tuple[HeldFragment, ...]:
+        """Lists the device's fragments of the given blocks. With `verify`, every page is read and checked."""
         node = self._node(device)
         if node is None:
             return await self._local.held(device, blocks, verify=verify, deadline=deadline)

@@ -37,7 +37,7 @@ class DeviceHost:
         self._files, self._clock = files, clock
         self.fragments, self.purges, self.findings = fragments, fragments.purges, BadFragments()
         self.scrub_days: Callable[[], float] = lambda: PERIOD_DAYS.default
-        self._tasks = tasks = Tasks("device workers", _log_stuck)
+        self._tasks = tasks = Tasks("device workers", _log_stuck_task)
         self.scrub = ScrubWorker(
             local=fragments, findings=self.findings, period_days=self._get_period, clock=clock, tasks=tasks
         )
@@ -84,5 +84,5 @@ def _log_failure(device: DeviceId, error: DwError) -> None:
     _log.error("device failed", device=hex_id(device), code=error.code, error=error.message)
 
 
-def _log_stuck(task: str, error: BaseException) -> None:
+def _log_stuck_task(task: str, error: BaseException) -> None:
     _log.error("background work on a device did not stop", task=task, error=str(error))

@@ -43,8 +43,8 @@ class Marker:
 def read_marker(files: Files, path: Path, cluster: ClusterId) -> Marker:
     """Reads and validates the marker.
 
-    Raises StorageFailed blocks.device_missing without one, and Corrupt if it is unreadable. Raises VersionRefused for a
-    newer format or another cluster, and Busy if out of file descriptors.
+    Raises StorageFailed blocks.device_missing if the marker is missing, and Corrupt if it is unreadable. Raises
+    VersionRefused for a newer format or another cluster, and Busy if out of file descriptors.
     """
     if not files.exists(path / MARKER):
         raise StorageFailed(

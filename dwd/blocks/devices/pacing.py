@@ -44,7 +44,10 @@ CALM_LOOKS = 4
 """When clients return, repair stays at the floor for this many intervals to measure baseline latency."""
 CALM_WEIGHT = 0.3
 GROWTH = 0.005
-"""The increase per interval, as a share of the ceiling. It is small: all devices grow together, and p99 lags."""
+"""The rate increase per interval, as a share of the ceiling.
+
+The step is small because all devices speed up together, and the p99 latency reacts with a delay.
+"""
 SHRINK = 0.6
 URGENT_SHARE = 0.25
 URGENT_FACTOR = 4.0

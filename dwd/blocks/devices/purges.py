@@ -47,7 +47,7 @@ class Purging(Protocol):
         """Starts the purge with the ID `order`, if it is new. Returns how many volumes are left, or 0 when done.
 
         Raises StorageFailed for a device that takes no writes, Unavailable, Busy and DeadlineExceeded.
-        Raises Conflict blocks.orphans_left when it is done, and fragments of the buckets remain that no row names.
+        Raises Conflict blocks.orphans_left if the purge is done, but unreferenced fragments of the buckets remain.
         """
         ...
 
@@ -62,7 +62,11 @@ class NodePurging(Protocol):
 
 @frozen
 class _Position:
-    """A purge's resume position: `block` for the orphan search and, once that is None, `segment` for volumes."""
+    """The position at which a purge resumes.
+
+    `block` is the position of the search for orphans. Once `block` is None, `segment` is the position of the scan of
+    the volumes.
+    """
 
     block: BlockId | None
     has_orphans: bool
@@ -213,7 +217,10 @@ class OrphanSearch:
         self._after = None if block is None else FragmentKey(block, -1)
 
     async def step(self, shards: BlockRows) -> bool:
-        """Processes one page. Returns False if it must wait for a shard, or for blocks that have no row yet."""
+        """Checks one page of fragments for orphans.
+
+        Returns False if the search must wait for a shard, or for blocks that have no metadata row yet.
+        """
         now = self._clock.monotonic()
         if self._after is not None and len(self._suspects) < SUSPECTS_MAX:
             page = await list_with_owners(self._device, self._after, PAGE, self._before)

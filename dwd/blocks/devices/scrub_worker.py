@@ -71,14 +71,17 @@ class ScrubWorker:
     async def work(self) -> Progress:
         devices = self._local.devices()
         self._scrubs = {device: scrub for device, scrub in self._scrubs.items() if scrub.device in devices}
-        return await self._steps.run([device for device in devices if device.serves], self._step)
+        return await self._steps.run([device for device in devices if device.serves], self._scrub_if_due)
 
     def states(self) -> dict[DeviceId, tuple[ScrubState, float]]:
         """Returns each device's scrub state and recent rate in bytes per second."""
         return {device: (scrub.state, scrub.rate) for device, scrub in self._scrubs.items()}
 
     async def order(self, order: str, devices: Collection[DeviceId], *, full_speed: bool) -> None:
-        """Starts a pass on each local, serving device in `devices`, unless job `order` already started one."""
+        """Starts a scrub pass on each local, serving device in `devices`.
+
+        `order` names the requesting job. A device is skipped if that job has already started a pass on it.
+        """
 
         async def begin(device: Device) -> None:
             scrub = await self._load_scrub(device)
@@ -101,7 +104,7 @@ class ScrubWorker:
         await scrub.load()
         return scrub
 
-    async def _step(self, device: Device) -> bool:
+    async def _scrub_if_due(self, device: Device) -> bool:
         """Scrubs one piece if it is due. Returns whether more is due immediately."""
         scrub, now_ms = await self._load_scrub(device), self._clock.unix_ms()
         if not scrub.state.current.running:

@@ -5,7 +5,7 @@ so the disk itself is verified and clients' cached data is not evicted. Every pa
 checksum, and every header against the index. Failures go to `BadFragments`. An inconsistent index is
 rebuilt from the volumes.
 
-Compaction moves fragments past the end of a pass only after it verified them, so nothing escapes both.
+Compaction moves fragments past the end of a pass only after it verified them, so no fragment goes unchecked.
 
     scrub.json on the device: {"format": 1, "current": {...}, "last": {...}}
     (dwd.blocks.devices.core.scrub_schedule.Pass)
@@ -39,7 +39,7 @@ PIECE_BYTES = 4 * MIB
 PIECE_FRAGMENTS = 256
 SAVE_SECONDS = 60.0
 SAVE_BYTES = GIB
-"""How much may be read again after a crash."""
+"""Progress is saved after this many bytes, which limits how much is read again after a crash."""
 
 
 @frozen

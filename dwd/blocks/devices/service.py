@@ -34,7 +34,7 @@ BACKGROUND_BYTES_MAX = 32 * MIB
 CACHED_BYTES_MAX = 2 * MIB + 64 * KIB
 """A longer read goes to a thread even when it is cached, so that it does not hold up the event loop."""
 DEVICE_SHARE = 2
-"""One device may use half of either limit, so a hung device does not block the others."""
+"""One device may use half of each memory limit above, so a hung device does not block the others."""
 PIECE_SECONDS = 60.0
 """How long a background worker's next read may wait for memory."""
 HUNG_SECONDS = 2.0
@@ -66,6 +66,7 @@ class LocalFragments:
         return tuple(self._devices.values())
 
     def writable(self) -> list[DeviceId]:
+        """Returns the IDs of the local devices that are open for writing."""
         return [device.id for device in self._devices.values() if device.state is DeviceState.OPEN]
 
     async def aged(
@@ -89,22 +90,22 @@ class LocalFragments:
             await self._write(device, (fragment,))
 
     async def put_many(self, fragments: Sequence[PutFragment], *, deadline: float) -> list[DwError | None]:
-        """Writes fragments that share a device and purpose. Returns each one's error or None. Raises Unavailable.
+        """Writes fragments that share a device and purpose. Returns an error or None for each fragment.
 
-        If the combined append is refused, each fragment is retried alone. One with a retired layout thus does not fail
-        the rest.
+        If the combined append is refused, each fragment is retried alone. A fragment with a retired layout therefore
+        does not fail the others. Raises Unavailable.
         """
         device, purpose = self._device(fragments[0].device), fragments[0].purpose
         size = sum(len(fragment.content) for fragment in fragments)
         async with self._throttle(device.id, purpose, size, deadline):
-            error = await self._append(device, fragments, deadline)
+            error = await self._try_write(device, fragments, deadline)
             if error is None or len(fragments) == 1 or isinstance(error, (StorageFailed, DeadlineExceeded)):
                 return [error] * len(fragments)
             async with asyncio.TaskGroup() as tasks:
-                retries = [tasks.create_task(self._append(device, (fragment,), deadline)) for fragment in fragments]
+                retries = [tasks.create_task(self._try_write(device, (fragment,), deadline)) for fragment in fragments]
             return [task.result() for task in retries]
 
-    async def _append(self, device: Device, fragments: Sequence[PutFragment], deadline: float) -> DwError | None:
+    async def _try_write(self, device: Device, fragments: Sequence[PutFragment], deadline: float) -> DwError | None:
         """Writes the fragments durably. Returns the error instead of raising it, or None on success."""
         try:
             async with self._enforce_deadline(deadline):
@@ -188,6 +189,7 @@ class LocalFragments:
     async def held(
         self, device: DeviceId, blocks: Sequence[BlockId], *, verify: bool, deadline: float
     ) -> tuple[HeldFragment, ...]:
+        """Lists the device's fragments of the given blocks. With `verify`, every page is read and checked."""
         self._check_count(len(blocks))
         target = self._device(device)
         async with self._enforce_deadline(deadline):
@@ -197,7 +199,10 @@ class LocalFragments:
         )
 
     async def purge(self, device: DeviceId, order: int, buckets: frozenset[str], *, deadline: float) -> int:
-        """Implements `dwd.blocks.devices.purges.Purging`."""
+        """Starts or polls the erasure of the buckets' deleted fragments, and returns how many volumes are left.
+
+        Implements `dwd.blocks.devices.purges.Purging`.
+        """
         async with self._enforce_deadline(deadline):
             return self.purges.start_or_poll(self._device(device), order, buckets)
 

@@ -61,7 +61,10 @@ class _DeviceCompaction:
     device: Device
     under_way: Compaction | None = None
     idle_at: Tail | None = None
-    """The write position when there was last nothing to compact. The device is idle until it moves."""
+    """The write position at the last search that found nothing to compact.
+
+    The device counts as idle until its write position changes.
+    """
     settled_share: float = 0.0
     """Every volume on the idle device has at least this share of live data."""
     is_urgent: bool = False
@@ -97,9 +100,9 @@ class CompactionWorker:
         for closed in previous.keys() - states.keys():
             if compaction := previous[closed].under_way:
                 compaction.close()
-        return await self._steps.run(states, lambda volumes: self._step(volumes, states[volumes]))
+        return await self._steps.run(states, lambda volumes: self._advance_compaction(volumes, states[volumes]))
 
-    async def _step(self, volumes: Volumes, state: _DeviceCompaction) -> bool:
+    async def _advance_compaction(self, volumes: Volumes, state: _DeviceCompaction) -> bool:
         try:
             if state.under_way is None and not await self._choose_volume(volumes, state):
                 return False
@@ -117,7 +120,7 @@ class CompactionWorker:
         state.is_urgent = share > LIVE_SHARE
         purge, shards, segment = self._local.purges.find_pending(device), self._local.purges.shards, None
         if purge is None or purge.waits or share > LIVE_SHARE:  # a purge needs space too
-            segment = await _find_sparse(volumes, state, share)
+            segment = await _find_sparse_volume(volumes, state, share)
         if segment is None:
             if purge is None or shards is None:
                 return False
@@ -144,7 +147,7 @@ class CompactionWorker:
                 compaction.close()
 
 
-async def _find_sparse(volumes: Volumes, state: _DeviceCompaction, share: float) -> int | None:
+async def _find_sparse_volume(volumes: Volumes, state: _DeviceCompaction, share: float) -> int | None:
     """Calls `choose_sparse_volume`, unless the device is unchanged since the last search found nothing."""
     tail = volumes.tail
     is_quiet = tail == state.idle_at

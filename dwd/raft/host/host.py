@@ -227,10 +227,8 @@ class Host(HostView):
         await self._lifecycle.bootstrap(group, configuration)
 
     async def found(self, group: GroupId, replica: ReplicaId, make: Callable[[], SnapshotMeta]) -> None:
-        """Creates a new group with an initial state, unless this node already has the group.
-
-        `make` runs on a work queue. It must store the initial state durably and return its log position. All initial
-        voters must create the same state.
+        """Creates a group with an initial state, unless this node already has the group. `make` runs on a work queue,
+        stores that state durably and returns its position. All initial voters must make the same state.
         """
         await self._lifecycle.bootstrap_with_state(group, replica, make)
 
@@ -297,9 +295,7 @@ class Host(HostView):
         await self._quarantines.begin(self._require_replica(group), reason)
 
     async def examine(self, group: GroupId, work: Callable[[StateMachine], T]) -> T:
-        """Calls `work` with the group's state machine, and returns the result.
-
-        `work` runs on the machine's queue between batches of entries, so it must be short. Raises NotFound,
+        """Calls `work`, which must be short, with the state machine on its queue, between batches. Raises NotFound,
         Unavailable, or whatever `work` raises. Corrupt also stops the replica, and StorageFailed stops the node.
         """
         return await self._quarantines.run_on_machine(self._require_replica(group), work)

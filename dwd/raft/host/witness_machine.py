@@ -70,7 +70,6 @@ class WitnessMachine:
 
     def rest(self) -> None:
         """Does nothing, because a witness has no files to release."""
-        pass
 
     def close(self) -> None:
         return None

@@ -31,7 +31,10 @@ from dwd.raft.transport import (
 )
 
 RUNS_KEPT_MAX = 16
-"""How many serialized runs of entries are cached. It is enough for the followers of a few groups to share them."""
+"""How many serialized runs of entries are cached.
+
+The cache is large enough for a few groups to encode each run once for all their followers.
+"""
 
 
 class Encoder:
@@ -80,9 +83,9 @@ class Encoder:
         if message.leader:
             body.leader = message.leader
         if message.entries:
-            body.entries = self._run(group, message.entries)
+            body.entries = self._encode_entries(group, message.entries)
 
-    def _run(self, group: GroupId, entries: tuple[Entry, ...]) -> bytes:
+    def _encode_entries(self, group: GroupId, entries: tuple[Entry, ...]) -> bytes:
         key = (group, entries[0].index, entries[-1].index, entries[-1].term)
         cached = self._runs.get(key)
         if cached is not None:

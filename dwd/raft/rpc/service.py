@@ -54,7 +54,10 @@ class RaftService:
         self.introduce = introduce
         self._versions = versions
         self._logged_refusals: dict[NodeId, str] = {}
-        """The last refusal logged per node, to avoid repeats. Only members reach this, so it is bounded."""
+        """The last refusal logged for each node, to avoid repeating it.
+
+        Only cluster members can reach this service, so the dictionary is bounded.
+        """
         self._handler: TransportHandler | None = None
 
     def register(self, server: RpcServer) -> None:
@@ -105,7 +108,7 @@ class RaftService:
         return b""
 
     def _check_version(self, caller: NodeId, context: Context) -> None:
-        """Raises VersionRefused if the caller shares no wire version with this node, or InvalidArgument."""
+        """Checks that the caller shares a wire version with this node. Raises VersionRefused or InvalidArgument."""
         try:
             self._versions.require_common(parse_wire_versions(context.invocation_metadata() or ()))
         except VersionRefused as error:

@@ -16,7 +16,10 @@ TURNS_A_FRAME = 4
 """Event loop iterations allowed per frame. It is one more than gRPC needs, so that a backlog shrinks."""
 LATE_SECONDS = 0.01
 GAP_MS_MIN, GAP_MS_MAX = 80, 400
-"""Below the minimum, a node keeps up without a gap. The maximum fits two heartbeats in an election timeout."""
+"""The range of the gap, which is the pause that a busy node asks its peers to leave between frames.
+
+Below the minimum, a node keeps up without a gap. At the maximum, two heartbeats still fit in an election timeout.
+"""
 OVERLOADED_MS, OVERLOADED_LOOKS = 200, 40
 """A gap of OVERLOADED_MS marks a node as overloaded for OVERLOADED_LOOKS polls.
 
@@ -40,8 +43,9 @@ class SilenceDetector:
         self.heard: set[NodeId] = set()
         """The nodes that have sent a frame since the last poll."""
         self._poll_counts: dict[NodeId, tuple[int, int]] = {}
-        """How steadily each node's frames have arrived, and how many polls have found none since. Slow heartbeats never
-        count as steady.
+        """For each node, a score for how steadily its frames arrive, and the number of polls since its last frame.
+
+        Infrequent heartbeats never count as steady.
         """
 
     async def run(self) -> None:
@@ -92,7 +96,7 @@ class Gaps:
         self._heard: deque[frozenset[NodeId]] = deque(maxlen=HEARD_LOOKS)
 
     def reset(self) -> None:
-        """Forgets all overload."""
+        """Stops requesting a gap between frames, and clears every node's overload mark."""
         self.own_ms = 0
         self._overloaded.clear()
 

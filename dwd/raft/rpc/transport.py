@@ -44,7 +44,10 @@ TRANSFER_SECONDS_MAX = 24 * 3600.0
 DELIVER = "/dwd.raft.v1.Raft/Deliver"
 LIMITS = SenderLimits()
 APPEND_BYTES_MAX = 2 * MIB
-"""The largest Append. It takes entries until it holds 1 MiB, and the last entry may add another 1 MiB."""
+"""The size of the largest Append.
+
+Entries are added until an Append holds 1 MiB, and the last entry may add another 1 MiB.
+"""
 PARCEL_BYTES = 64
 CONNECT_SECONDS = 2.0
 NEWS_SECONDS = 0.02
@@ -71,7 +74,7 @@ class GrpcTransport:
         self._silence = SilenceDetector(partial(channels.suspect, suddenly=True))
         self.gaps = self._silence.gaps
         self._encoder = Encoder(node, lambda: epochs.current, lambda: self.gaps.own_ms)
-        self._service = RaftService(node, epochs, self._announce, introduce, versions, self._silence)
+        self._service = RaftService(node, epochs, self._announce_epoch, introduce, versions, self._silence)
         self._lanes: dict[NodeId, tuple[PeerStream, PeerStream]] = {}
         self._tasks = Tasks("raft.transport", _log_task_failure)
         self._handler: TransportHandler | None = None
@@ -90,7 +93,7 @@ class GrpcTransport:
         if lanes is None:
             if self._handler is None:
                 return
-            lanes = self._open(node, self._handler)
+            lanes = self._open_streams(node, self._handler)
         appends = [parcel for parcel in parcels if isinstance(parcel, Append)]
         if not appends:
             lanes[0].send(group, parcels)
@@ -117,13 +120,13 @@ class GrpcTransport:
         await self._tasks.close()
         self._lanes.clear()
 
-    def _announce(self, node: NodeId) -> None:
+    def _announce_epoch(self, node: NodeId) -> None:
         """Sends the local recovery epoch to `node`."""
         if self._handler is not None:
-            lanes = self._lanes.get(node) or self._open(node, self._handler)
+            lanes = self._lanes.get(node) or self._open_streams(node, self._handler)
             lanes[0].announce()
 
-    def _open(self, node: NodeId, handler: TransportHandler) -> tuple[PeerStream, PeerStream]:
+    def _open_streams(self, node: NodeId, handler: TransportHandler) -> tuple[PeerStream, PeerStream]:
         if len(self._lanes) >= PEERS_MAX:
             raise InvariantViolation("too many peers for one cluster")
         urgent, appends = (
@@ -149,13 +152,17 @@ def _log_task_failure(name: str, error: BaseException) -> None:
 
 
 class PeerStream:
-    """Sends one kind of Raft message to one node: bounded, in order, and at most once, because Raft retransmits.
+    """Sends one kind of Raft message to one node, in order and through a bounded queue.
 
-    An empty Append carries only the commit index, which the next Append, heartbeat or read reply carries too. So it
-    waits `NEWS_SECONDS` for one of them to replace it. Under load this saves half of the messages of a commit.
+    Each message is sent at most once, because Raft retransmits.
 
-    Any frame shows that this node is alive. So a Beat that follows other messages waits to share a frame with the next
-    ones. If none come, the next Beat is sent instead. A pulse, or a change of activity, never waits.
+    An empty Append carries only the commit index, which the next Append, heartbeat or read reply carries too. An empty
+    Append therefore waits `NEWS_SECONDS` for a later message to replace it. Under load this saves half of the messages
+    of a commit.
+
+    Any frame shows that this node is alive. So a node heartbeat (`Beat`) that follows other messages waits to share a
+    frame with the next messages. If no messages come, the next Beat is sent instead. A Beat never waits in an idle
+    cluster, or if it reports a change of activity.
 
     Calls `on_broken` whenever the stream breaks or cannot be opened. The owner runs `run` as a task.
     """

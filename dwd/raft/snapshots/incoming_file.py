@@ -34,7 +34,7 @@ class IncomingFile:
 
         Raises NoSpace or StorageFailed.
         """
-        present = self._size()
+        present = self._read_size()
         if present < size:
             free = shutil.disk_usage(self.path.parent).free
             needed = size - present + reserve_bytes
@@ -47,7 +47,7 @@ class IncomingFile:
                 copy_own(self.path)
             except DwError:  # the local state is unusable, so the whole file is fetched
                 self.path.unlink(missing_ok=True)
-            present = self._size()
+            present = self._read_size()
         self._filled = min(present, size)
         file = self._open()
         try:
@@ -99,5 +99,5 @@ class IncomingFile:
     def _open(self) -> File:
         return self._files.open(self.path, create=True)
 
-    def _size(self) -> int:
+    def _read_size(self) -> int:
         return self.path.stat().st_size if portable.exists(self.path) else 0

@@ -24,9 +24,9 @@ from dwd.runtime import portable
 from dwd.runtime.system_errors import translate_os_error
 
 PAGE_BYTES = 4 * KIB
-"""Part of the protocol."""
+"""The size of the pages that are compared. It is part of the wire protocol."""
 HASH_BYTES = 16
-"""Part of the protocol. Collisions are negligible with 128 bits."""
+"""The size of a page hash, which is part of the wire protocol. Collisions are negligible with 128 bits."""
 RANGE_BYTES = 64 * MIB
 """The size of one range request."""
 SLICE_BYTES = 1 * MIB

@@ -69,8 +69,10 @@ class ScrubState:
         return ScrubState(current=ended, last=ended)
 
     def is_due(self, now_ms: int, period_days: float, *, holds: bool) -> bool:
-        """Returns whether a pass should start: one period after the last one started, or at once if the device was
-        empty then and has data now. It also starts after the clock was set back. An empty device is never due.
+        """Returns whether a scrub pass should start. `holds` says whether the device has any data.
+
+        A pass is due one period after the previous pass started. It is due immediately if the device was empty during
+        the previous pass, or if the clock was set back. An empty device is never due.
         """
         if self.current.running or not holds:
             return False

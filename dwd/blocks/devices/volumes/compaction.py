@@ -35,8 +35,11 @@ DEAD_BYTES_MIN = MIB // 4
 """Fewer dead bytes do not justify sealing a volume, or compacting one that is more than half live."""
 TOMBSTONES_MIN = 256
 TOMBSTONES_SHARE_MAX = 1 / 64
-"""Tombstones beyond this share of their volume are dropped, so they cannot pile up, or make the next volume sparse.
-What they deleted may reappear when an index is rebuilt, and is an orphan then."""
+"""The largest share of a volume that compaction carries over as tombstones.
+
+Further tombstones are dropped, so they cannot pile up or make the next volume sparse. The fragments that they deleted
+may reappear as orphans when the index is rebuilt.
+"""
 COPY_BYTES = 4 * MIB
 """The bytes copied per step, for volumes of the usual size."""
 TOMBSTONES_MAX = 4_096
@@ -76,7 +79,10 @@ async def choose_sparse_volume(
 
 
 def _measure_volumes(volumes: Volumes, tail: Tail) -> dict[int, tuple[int, int]]:
-    """Returns the live and the written bytes of each volume. An older, fully dead one counts as one byte."""
+    """Returns the live and the written bytes of each volume.
+
+    An older volume without any live data is reported with one written byte.
+    """
     uses, sizes = volumes.index.get_usage(), dict[int, tuple[int, int]]()
     for segment in volumes.list_segments():
         if segment <= tail.segment:
@@ -100,7 +106,7 @@ class Compaction:
         self.segment = segment
         self._volumes, self._on_bad = volumes, on_bad
         self._file: File | None = None
-        self._frames: Iterator[tuple[FrameHeader, memoryview]] = iter(())
+        self._iter_frames: Iterator[tuple[FrameHeader, memoryview]] = iter(())
         self._scanned = False
         self._piece_bytes = min(COPY_BYTES, volumes.policy.segment_bytes // 4)
         self._tombstones_left = 0
@@ -115,12 +121,12 @@ class Compaction:
             await volumes.run(self._open)
         if not self._scanned:
             async with volumes.maintenance:
-                piece = await volumes.run(self._gather)
+                piece = await volumes.run(self._collect_live_data)
                 if piece is not None:
                     await _append(volumes, piece)
                     return piece.scanned
                 self._scanned = True
-        if rescued := await self._rescue():
+        if rescued := await self._copy_missed_fragments():
             return rescued
         self.close()
         await volumes.run(lambda: volumes.remove(self.segment))
@@ -142,12 +148,12 @@ class Compaction:
         if segment > min(volumes.list_segments()):
             self._tombstones_left = max(TOMBSTONES_MIN, int(file.size() * TOMBSTONES_SHARE_MAX) // KEY_BYTES)
         sequence = first_sequence(file.read_at(0, HEADER_BYTES), journal=volumes.journal, segment=segment)
-        self._frames = _frames(SegmentScan(file, journal=volumes.journal, segment=segment, sequence=sequence))
+        self._iter_frames = _iter_frames(SegmentScan(file, journal=volumes.journal, segment=segment, sequence=sequence))
 
-    def _gather(self) -> _Piece | None:
+    def _collect_live_data(self) -> _Piece | None:
         """Collects the next few megabytes of live data, or returns None at the end of the volume."""
         piece, size, seen = _Piece(copies=[], tombstones=[], scanned=0), 0, False
-        for frame, payload in self._frames:
+        for frame, payload in self._iter_frames:
             seen = True
             piece.scanned += len(payload)
             for key, place in _decode_changes(frame, payload):
@@ -162,7 +168,7 @@ class Compaction:
                 return piece
         return piece if seen else None
 
-    async def _rescue(self) -> int:
+    async def _copy_missed_fragments(self) -> int:
         """Copies indexed fragments that the scan missed, since a damaged batch may still hold intact ones.
 
         Returns the bytes read, or 0 if none are left.
@@ -203,7 +209,7 @@ async def compact(volumes: Volumes, segment: int, on_bad: OnBad | None = None) -
     return total
 
 
-def _frames(scan: SegmentScan) -> Iterator[tuple[FrameHeader, memoryview]]:
+def _iter_frames(scan: SegmentScan) -> Iterator[tuple[FrameHeader, memoryview]]:
     for event in scan:
         if isinstance(event, ScannedBatch):
             yield from zip(event.head.frames, event.payloads, strict=True)
