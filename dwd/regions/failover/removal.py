@@ -57,12 +57,12 @@ class RegionRemoveKind:
         if not spec.forced:
             await self._check_dangers(checked_config, region, force=False)
 
-        def amend(charter: FederationConfig) -> FederationConfig:
+        def remove_region(charter: FederationConfig) -> FederationConfig:
             if charter.revision != checked_config.revision:  # the region may have reopened meanwhile
                 raise Unavailable("failover.charter_changed", "the regions have changed since the plan was created")
             return transitions.remove(charter, spec.source)
 
-        await self._parts.change(amend, without=spec.without)
+        await self._parts.change(remove_region, without=spec.without)
 
     async def verify(self, job: RunningJob) -> None:
         region = (await self._parts.read_config()).region_by_number(job_spec.spec_of(job).source)

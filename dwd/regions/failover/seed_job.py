@@ -1,4 +1,4 @@
-"""The job that takes a region from joining to serving.
+"""The job that waits for a newly joined region's initial copy of the data (seeding), then opens it to clients.
 
 The feeds of the other regions move the data, and `dwd.regions.replication.seeded` detects when a bucket has arrived,
 with or without this job. The job shows progress, verifies the result, and only then marks the region as ready for
@@ -42,7 +42,7 @@ class SeedKind:
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         if arguments and arguments != AT_ONCE:
             raise InvalidArgument("job.arguments", "the job takes no arguments, or serve=now")
-        federation = await self._federation()
+        federation = await self._read_federation()
         name = federation.own.name
         if not federation.own.seeding:
             return JobPlan(steps=(SERVE,), lines=(f"{name} does not need seeding",))
@@ -73,18 +73,18 @@ class SeedKind:
         elif job.step_name == CATCH_UP:
             await self._wait_until_in_sync(job, self._parts.clock.unix_ms())
         else:
-            own = (await self._federation()).own
+            own = (await self._read_federation()).own
             await self._parts.change(lambda charter: transitions.mark_seeded(charter, own.number))
 
     async def verify(self, job: RunningJob) -> None:
-        federation = await self._federation()
+        federation = await self._read_federation()
         job.conclude(federation.why_closed() or f"region {federation.own.name} is ready for clients")
 
     async def cancelled(self, job: RunningJob) -> None:
         """Undoes nothing: objects go on arriving, and the region is not ready until the job has run again."""
 
     async def _estimate(self, federation: Federation, source: Region) -> tuple[int, str]:
-        """Returns the bytes that a region has to send, and a line of the plan."""
+        """Returns how many bytes `source` still has to send to this region, and a line for the plan that says so."""
         try:
             status = await self._parts.gate.fetch_status(
                 federation.charter, source, federation.own, without_accounts=True
@@ -97,17 +97,20 @@ class SeedKind:
         return size, f"from {source.name}: {job_spec.describe_unreplicated(status)}{times}"
 
     async def _wait_until_seeded(self, job: RunningJob) -> None:
-        """Waits until all buckets are known and seeded. Every source queues all objects, but only one copy is sent."""
+        """Waits until this region knows every bucket and has its initial copy of each.
+
+        Every source region queues all objects, but only one copy is sent. So the largest backlog counts, not the sum.
+        """
         parts, total, left_before = self._parts, job.plan.total, 0
         while True:
-            federation, began = await self._federation(), parts.clock.monotonic()
+            federation, began = await self._read_federation(), parts.clock.monotonic()
             left, blocker = 0, ""
             for source in _pending_sources(federation):
                 status = await parts.gate.fetch_status(federation.charter, source, federation.own, without_parked=True)
                 left = max(left, status.arrears.bytes)
                 if status.accounts_differ:
                     blocker = f"{source.name} to send {job_spec.describe_unreplicated(status)}"
-            if not blocker and (bucket := self._find_unseeded_bucket((await self._federation()).own)):
+            if not blocker and (bucket := self._find_unseeded_bucket((await self._read_federation()).own)):
                 blocker = f"bucket {bucket}, which still reads through to other regions"
             left = left if blocker else 0
             total = max(total, left)
@@ -120,7 +123,7 @@ class SeedKind:
     async def _wait_until_in_sync(self, job: RunningJob, since_unix_ms: int) -> None:
         proofs: dict[RegionId, SyncCheck] = {}
         while True:
-            federation = await self._federation()
+            federation = await self._read_federation()
             for source in _pending_sources(federation):
                 proof = proofs.setdefault(source.number, SyncCheck(since_unix_ms=since_unix_ms))
                 if not await self._parts.anti_entropy.advance_sync_check(federation.own, source, proof):
@@ -144,7 +147,7 @@ class SeedKind:
                 return row.name
         return ""
 
-    async def _federation(self) -> Federation:
+    async def _read_federation(self) -> Federation:
         federation = await self._parts.paxos.federation(deadline=self._parts.soon())
         if federation.own.state is RegionState.REMOVED:
             message = f"region {federation.own.name} was removed from the federation"

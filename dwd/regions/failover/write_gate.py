@@ -58,12 +58,12 @@ class WriteGate:
         self._clock = clock
         self._applied_revisions: dict[GroupId, int] = {}
         """The latest config revision that each shard is known to have applied."""
-        links.serve(AskStanding, self._answer)
+        links.serve(AskStanding, self._report_status)
 
     async def work(self) -> Progress:
         federation = self._meta.view.federation()
         if federation is not None:
-            await self._enforce(federation, [group for group in self._meta.shards() if self._meta.leads(group)])
+            await self._update_gates(federation, [group for group in self._meta.shards() if self._meta.leads(group)])
         return Progress.IDLE
 
     async def fetch_status(
@@ -86,7 +86,7 @@ class WriteGate:
             without_parked=without_parked,
             without_accounts=without_accounts,
         )
-        return await self._ask(region, request)
+        return await self._request_status(region, request)
 
     async def why_behind(self, charter: FederationConfig, region: Region, source: Region) -> str:
         """Returns why a region that restarted with stale disks is behind `source`, or an empty string.
@@ -98,7 +98,7 @@ class WriteGate:
             charter=encode_charter(charter), towards=(source.number,), without_accounts=True, check_disks=True
         )
         try:
-            await self._ask(region, request)
+            await self._request_status(region, request)
         except Unavailable as error:
             if error.code != "geo.old_disks":
                 raise
@@ -115,9 +115,9 @@ class WriteGate:
         charter, own, pending = encode_charter(federation.charter), federation.own.number, list[str]()
         request = AskStanding(charter=charter, towards=(own,), mark=mark, without_accounts=True, bucket=bucket)
 
-        async def ask(peer: Region) -> None:
+        async def check_peer(peer: Region) -> None:
             try:
-                if (await self._ask(peer, request)).is_settled:
+                if (await self._request_status(peer, request)).is_settled:
                     return
             except InvariantViolation:
                 raise
@@ -126,23 +126,26 @@ class WriteGate:
             pending.append(peer.name)
 
         if peers := list(filter(self._meta.view.replication(bucket).holds, federation.peers())):
-            await for_each_concurrent(peers, ask, at_once=len(peers))
+            await for_each_concurrent(peers, check_peer, at_once=len(peers))
         return sorted(pending)
 
     async def apply_config(self, charter: bytes, teller: Region) -> Federation:
-        """Learns a federation config and applies it, or a newer one, to every shard. Returns the applied federation."""
+        """Stores the encoded federation config that the region `teller` sent, and updates every shard's write gate.
+
+        If a newer config is already known, that config is applied instead. Returns the federation that was applied.
+        """
         await self._paxos.learn(charter, teller=teller, deadline=self._new_deadline())
         federation = await self._paxos.federation(deadline=self._new_deadline())
-        await self._enforce(federation, list(self._meta.shards()))
+        await self._update_gates(federation, list(self._meta.shards()))
         return federation
 
-    async def _ask(self, region: Region, request: AskStanding) -> RegionStanding:
+    async def _request_status(self, region: Region, request: AskStanding) -> RegionStanding:
         federation = self._meta.view.federation()
         if federation is not None and federation.own.number == region.number:
-            return await self._answer(region, request)
+            return await self._report_status(region, request)
         return await self._links.ask(region, request, deadline=self._new_deadline())
 
-    async def _answer(self, asker: Region, request: AskStanding) -> RegionStanding:
+    async def _report_status(self, asker: Region, request: AskStanding) -> RegionStanding:
         deadline = self._new_deadline()
         federation = await self.apply_config(request.charter, asker)
         towards = [federation.charter.region_by_number(number) for number in request.towards]
@@ -169,8 +172,8 @@ class WriteGate:
             mark=mark,
             arrears=total_backlog(pending, self._clock.unix_ms()),
             accounts_differ=not all(equal),
-            stranded=_bucket_names(stranded, asker),
-            clashing=_bucket_names(clashing, asker),
+            stranded=_visible_bucket_names(stranded, asker),
+            clashing=_visible_bucket_names(clashing, asker),
             bytes_per_second=min(filter(None, map(self._throttle.limit, request.towards)), default=0),
         )
 
@@ -186,7 +189,7 @@ class WriteGate:
                 mark = max(mark, share.head, row.created)
         return mark
 
-    async def _enforce(self, federation: Federation, groups: list[GroupId]) -> None:
+    async def _update_gates(self, federation: Federation, groups: list[GroupId]) -> None:
         """Sends the current write gate to the shards that lack this revision.
 
         Even a revision that changes nothing is sent, because it supersedes older commands still in flight.
@@ -205,5 +208,5 @@ class WriteGate:
         return self._clock.monotonic() + STANDING_SECONDS
 
 
-def _bucket_names(buckets: list[str], asker: Region) -> tuple[str, ...]:
+def _visible_bucket_names(buckets: list[str], asker: Region) -> tuple[str, ...]:
     return ("(names are hidden from a witness)",) if buckets and asker.witness else tuple(buckets[:BUCKETS_NAMED_MAX])

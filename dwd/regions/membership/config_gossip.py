@@ -1,4 +1,7 @@
-"""Sends the newest federation config to regions that missed it, and keeps this region's CAs in it up to date."""
+"""Sends the newest federation config to regions that missed it.
+
+It also updates the config when this region's certificate authorities (CAs) change.
+"""
 
 from __future__ import annotations
 
@@ -39,14 +42,14 @@ class ConfigGossip:
         if federation is not None and self._meta.leads(CONTROL_GROUP):
             await self.gossip_with_all(federation)
             if federation.own.authorities != format_ca_bundle(self._meta.view.topology()):
-                await self._publish(federation)
+                await self._update_authorities(federation)
         return Progress.IDLE
 
     async def gossip_with_all(self, federation: Federation) -> dict[str, float | DwError]:
         """Gossips with every other region. Returns the response time in seconds, or the error, by region name."""
         results: dict[str, float | DwError] = {}
 
-        async def greet(region: Region) -> None:
+        async def gossip_with(region: Region) -> None:
             began = self._clock.monotonic()
             try:
                 await self._paxos.exchange_config(region, federation.charter, deadline=began + STEP_SECONDS)
@@ -55,7 +58,7 @@ class ConfigGossip:
                 results[region.name] = error
                 self.silences[region.number] += 1
 
-        await for_each_concurrent(federation.others(), greet, at_once=len(federation.others()))
+        await for_each_concurrent(federation.others(), gossip_with, at_once=len(federation.others()))
         return results
 
     async def publish_authorities(self) -> tuple[str, ...]:
@@ -63,19 +66,19 @@ class ConfigGossip:
         federation = self._federation_if_member()
         if federation is None:
             return ()
-        answers = await self.gossip_with_all(await self._publish(federation))
+        answers = await self.gossip_with_all(await self._update_authorities(federation))
         return tuple(sorted(name for name, answer in answers.items() if isinstance(answer, DwError)))
 
-    async def _publish(self, federation: Federation) -> Federation:
+    async def _update_authorities(self, federation: Federation) -> Federation:
         deadline = self._clock.monotonic() + CHANGE_SECONDS
         authorities = format_ca_bundle(await self._meta.read(GetTopology(), deadline=deadline))
 
-        def amend(charter: FederationConfig) -> FederationConfig:
+        def set_authorities(charter: FederationConfig) -> FederationConfig:
             return with_region(
                 charter, replace(charter.region_by_number(federation.own.number), authorities=authorities)
             )
 
-        await self._paxos.change(amend, deadline=deadline)
+        await self._paxos.change(set_authorities, deadline=deadline)
         return await self._paxos.federation(deadline=deadline)
 
     def _federation_if_member(self) -> Federation | None:

@@ -100,7 +100,9 @@ class ConfigPaxos:
                 votes = await self._collect_votes(federation, voters, ballot, believed, deadline)
                 if _is_granted(votes, base, ballot):
                     await self.learn(ballot.proposal, deadline=deadline)
-                    await self._announce(federation, Greeting(revision=proposed.revision, charter=ballot.proposal))
+                    await self._broadcast_config(
+                        federation, Greeting(revision=proposed.revision, charter=ballot.proposal)
+                    )
                     if not unfinished:
                         return proposed
             highest = max(vote.promised for vote in votes)
@@ -108,9 +110,9 @@ class ConfigPaxos:
             await asyncio.sleep(self._rng.uniform(0, RIVAL_PAUSE_SECONDS_MAX))
 
     async def learn(self, encoded: bytes, *, teller: Region | None = None, deadline: float) -> Federation:
-        """Stores a decided config unless a later one is known, and returns the one in force.
+        """Stores a config that Paxos has decided, unless a later revision is known. Returns the current federation.
 
-        Raises NotFound if it lacks this cluster, Conflict if it cannot follow the local one, VersionRefused, and
+        Raises NotFound if the config lacks this cluster, Conflict if it cannot succeed ours, VersionRefused, and
         Unavailable federation.unvouched if the sender, `teller`, is a witness that reports an unknown data-region list.
         """
         charter, known = decode_charter(encoded), self._meta.view.federation()
@@ -122,7 +124,7 @@ class ConfigPaxos:
             if known.charter.revision >= charter.revision:
                 return known
             if teller is not None:
-                await self._require_vouched(teller, (encoded,), deadline=deadline)
+                await self._check_witness_report(teller, (encoded,), deadline=deadline)
             same_cluster = charter.region_by_number(known.own.number).cluster == known.own.cluster
             if charter.roster_revision < known.charter.roster_revision or not same_cluster:
                 message = (
@@ -174,7 +176,7 @@ class ConfigPaxos:
         await self._meta.control(command, deadline=deadline)
         return await self.federation(deadline=deadline)
 
-    async def _require_vouched(
+    async def _check_witness_report(
         self, sender: Region, configs: tuple[bytes, ...], *vouched: str, deadline: float
     ) -> None:
         """Raises Unavailable if a witness reports a data-region list that this region neither has nor voted for."""
@@ -189,19 +191,22 @@ class ConfigPaxos:
     async def _collect_votes(
         self, federation: Federation, voters: list[Region], ballot: Ballot, believed: str, deadline: float
     ) -> list[CharterRow]:
-        """Returns the first majority's answers. A witness with an unknown data-region list counts as silent."""
+        """Sends the ballot to all voters, and returns their votes as soon as a majority has answered.
+
+        A witness's vote is ignored if it contains a list of data regions that this region does not know.
+        """
         vouched, witness_errors = (believed, *_rosters(ballot.charter, ballot.proposal)), list[DwError]()
         votes: list[CharterRow] = []
         silent: dict[str, str] = {}
         majority = len(voters) // 2 + 1
 
-        async def ask(region: Region) -> None:
+        async def request_vote(region: Region) -> None:
             try:
                 if region == federation.own:
                     votes.append(await self._vote(region, ballot))
                 else:
                     vote = await self._links.ask(region, ballot, deadline=min(deadline, self._new_deadline()))
-                    await self._require_vouched(region, (vote.charter, vote.proposal), *vouched, deadline=deadline)
+                    await self._check_witness_report(region, (vote.charter, vote.proposal), *vouched, deadline=deadline)
                     votes.append(vote)
             except DwError as error:
                 silent[region.name] = error.code
@@ -212,7 +217,7 @@ class ConfigPaxos:
                     task.cancel()
 
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(ask(region)) for region in voters]
+            tasks = [group.create_task(request_vote(region)) for region in voters]
         if len(votes) < majority:
             if witness_errors:
                 raise witness_errors[0]
@@ -227,7 +232,7 @@ class ConfigPaxos:
             )
         return votes
 
-    async def _announce(self, federation: Federation, greeting: Greeting) -> None:
+    async def _broadcast_config(self, federation: Federation, greeting: Greeting) -> None:
         async def notify(region: Region) -> None:
             with suppress(DwError):
                 await self._links.ask(region, greeting, deadline=self._clock.monotonic() + TELL_SECONDS)
@@ -240,7 +245,7 @@ class ConfigPaxos:
             decode_charter(ballot.proposal)  # what this release cannot read must not be decided
         known = await self.learn(ballot.charter, teller=proposer, deadline=deadline)
         if ballot.proposal and known.charter.revision == revision:  # otherwise the vote does nothing
-            await self._require_vouched(proposer, (ballot.proposal,), deadline=deadline)
+            await self._check_witness_report(proposer, (ballot.proposal,), deadline=deadline)
         vote = VoteOnCharter(revision=revision, ballot=ballot.ballot, proposal=ballot.proposal)
         await self._meta.control(vote, deadline=deadline)
         return await self._meta.read(GetCharter(), deadline=deadline)

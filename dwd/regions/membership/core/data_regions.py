@@ -16,7 +16,10 @@ UNVOUCHED = "federation.unvouched"
 
 
 def regions_digest(charter: FederationConfig) -> str:
-    """Returns a hash of the data-region list. It covers any new field of a region, unless `_digest_entry` drops it."""
+    """Returns a hash of the part of the config that decides which regions get data.
+
+    A field that is added to `Region` is hashed too, unless `_digest_entry` clears that field.
+    """
     roster = (
         charter.identity,
         charter.roster_revision,
@@ -50,7 +53,11 @@ def witness_only_error(witness: Region, known: FederationConfig, told: Federatio
 
 
 def _strong_configs(charter: FederationConfig) -> list[Pact]:
-    """Returns the strong-bucket configs without their states. They decide which regions get objects, or only keys."""
+    """Returns the configs of the strongly consistent buckets, all set to the same state so that they compare without
+    it.
+
+    These configs decide which regions get a bucket's objects and which get only its keys.
+    """
     return [replace(pact, state=PactState.ACTIVE) for pact in charter.pacts]
 
 
