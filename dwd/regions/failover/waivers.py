@@ -1,6 +1,7 @@
 """An operator's decision that a fenced region may reopen although other regions refuse some of its changes.
 
-Some refusals end only when the object is deleted, which a closed region does not allow. A waiver expires when the\nregion is fenced again.
+Some refusals end only when the object is deleted, which a closed region does not allow. A waiver expires when the
+region is fenced again.
 """
 
 from __future__ import annotations

@@ -262,6 +262,7 @@ class ConfigPaxos:
 
 
 def _rosters(*encoded: bytes) -> list[str]:
+    """Returns the hash of the data-region list of each encoded config that is not empty."""
     return [regions_digest(decode_charter(config)) for config in encoded if config]
 
 

@@ -60,10 +60,11 @@ class _Pass:
 
 @dataclass(slots=True, kw_only=True)
 class SyncCheck:
-    """The state of a check, repeated until it passes, that two regions agree on all writes up to `since_unix_ms`.
+    """The state of a check that two regions agree on all writes up to `since_unix_ms`. It repeats until it passes.
 
-    Equal roots show that. While clients write, roots differ, and every differing entry must be newer and in transit.
-    Differences that only an operator can repair do not block the check: `left` counts them.
+    The check passes if the Merkle roots are equal. While clients write, the roots differ, so it also passes if every
+    differing entry is newer than that time and in transit. Differences that only an operator can repair do not block
+    the check: `left` counts them.
     """
 
     since_unix_ms: int
@@ -134,7 +135,10 @@ class AntiEntropy:
         return results, None
 
     async def advance_sync_check(self, own: Region, other: Region, proof: SyncCheck) -> bool:
-        """Advances a sync check by one slice and repairs gaps. Returns whether it has passed. Raises DwError."""
+        """Continues a sync check for a few seconds, and queues missing versions to be sent again.
+
+        Returns whether the check has passed. Raises DwError.
+        """
         if proof.holds or self._clock.monotonic() < proof.due:
             return proof.holds
         if proof.at == Bookmark():

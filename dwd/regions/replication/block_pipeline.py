@@ -1,4 +1,4 @@
-"""Sends the blocks of one version through the window, without waiting for the answer to each.
+"""Sends the blocks of one version in a pipeline. The send window limits how many bytes are unacknowledged.
 
 Invariant: a block keeps its window reservation until it and all earlier blocks are acknowledged. The receiver resumes
 at its first gap, so a failure repeats at most what the window held.
@@ -20,14 +20,14 @@ from dwd.runtime.concurrency import first_error
 
 @dataclass(slots=True)
 class BlockProgress:
-    """The steps of a block that the next block waits for."""
+    """Signals when a block has been sent and acknowledged. The task for the next block waits for these events."""
 
     sent: asyncio.Event = field(default_factory=asyncio.Event)
     acknowledged: asyncio.Event = field(default_factory=asyncio.Event)
 
     @classmethod
     def completed(cls) -> BlockProgress:
-        """Returns a finished progress, for use as the first block's predecessor."""
+        """Returns an instance with both events set, because the first block has no earlier block to wait for."""
         progress = cls()
         progress.sent.set()
         progress.acknowledged.set()
@@ -46,12 +46,17 @@ class _BlockRejected(Exception):
 async def send_blocks(
     blocks: AsyncIterator[PlacedBlock], send: SendOneBlock, window: SendWindow, flow: Hashable, *, pipelined: bool
 ) -> Acknowledgement:
-    """Returns TAKEN, or returns or raises the failure of the earliest block. Later blocks are then cancelled.
+    """Sends the blocks in order, and returns TAKEN if the other region accepted all of them.
+
+    Otherwise, returns the rejection or raises the error of the earliest block that failed, and cancels the later
+    blocks.
 
     Without `pipelined`, only one block is in flight.
     """
 
-    async def deliver(placed: PlacedBlock, room: Reservation, previous: BlockProgress, own: BlockProgress) -> None:
+    async def send_and_confirm(
+        placed: PlacedBlock, room: Reservation, previous: BlockProgress, own: BlockProgress
+    ) -> None:
         try:
             answer = await send(placed, previous, own)
         except DwError:
@@ -72,7 +77,9 @@ async def send_blocks(
             async for placed in blocks:
                 room, own = await window.reserve(placed.content.length, flow), BlockProgress()
                 # A callback also runs for a task that is cancelled before its first step.
-                tasks.create_task(deliver(placed, room, previous, own)).add_done_callback(partial(release, room))
+                tasks.create_task(send_and_confirm(placed, room, previous, own)).add_done_callback(
+                    partial(release, room)
+                )
                 previous = own
                 if not pipelined:
                     await own.acknowledged.wait()

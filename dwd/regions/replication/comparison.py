@@ -43,7 +43,7 @@ _RESENT_VERSIONS = counter(
 
 
 class Cause(StrEnum):
-    """Why two regions differ in a slot."""
+    """Why two regions differ about one version of a key."""
 
     DAMAGED = "damaged"
     """Both regions hold the same write, with different ETags. Only rewriting the object repairs that."""
@@ -64,7 +64,9 @@ class Difference:
     lacked_here: bool
     cause: Cause
     relayed: bool = False
-    """Whether this is a conflict resolution that a partial replica leaves to the resolving region to send.
+    """Whether the entry resolves a conflict, and only the region that resolved the conflict will send it.
+
+    A region that stores only part of the bucket does not forward such an entry.
 
     Sync checks do not wait for it.
     """
@@ -86,7 +88,7 @@ class BucketDiff:
     """Whether one region stores only part of the bucket. The roots may then differ, so only the entries count."""
 
     def note(self, difference: Difference) -> None:
-        """Counts a difference, and keeps it if it is among the first of its cause."""
+        """Counts a difference. The first EXAMPLES_MAX differences of each cause are also kept as examples."""
         self.counts[difference.cause] += 1
         if self.counts[difference.cause] <= EXAMPLES_MAX:
             self.examples.append(difference)
@@ -122,7 +124,7 @@ class Comparison:
         diff, bucket = self.found, self.found.bucket
         local = await self.trees.nodes(bucket, self.identity)
         diff.here = root_of(local)
-        answer = await self._ask(CompareRoot(bucket=bucket, identity=self.identity, root=diff.here))
+        answer = await self._send_request(CompareRoot(bucket=bucket, identity=self.identity, root=diff.here))
         diff.there = answer.root
         if diff.here == diff.there:
             return LEAVES
@@ -130,7 +132,7 @@ class Comparison:
         for first in range(0, len(branches), BRANCHES_AT_ONCE):
             batch = branches[first : first + BRANCHES_AT_ONCE]
             local = await self.trees.nodes(bucket, self.identity, batch)
-            remote = await self._ask(TellLeaves(bucket=bucket, identity=self.identity, branches=batch))
+            remote = await self._send_request(TellLeaves(bucket=bucket, identity=self.identity, branches=batch))
             for leaves in _batch_leaves(_differing_nodes(local, remote.nodes, first_leaf)):
                 request = TellSightings(bucket=bucket, identity=self.identity, leaves=leaves, after=None)
                 while (last_slot := await self._compare_page(request)) is not None:
@@ -144,7 +146,7 @@ class Comparison:
         region = self.found.region
         pages = (
             await self.trees.list_entries(region, ask),
-            await self._ask(ask),
+            await self._send_request(ask),
             await self.trees.list_entries(region, ask),
         )
         ends = [page.sightings[-1].slot if page.sightings else None for page in pages if page.more]
@@ -188,10 +190,12 @@ class Comparison:
         for lacked_here in (False, True):
             if slots := tuple(diff.newer.slot for diff in missing if diff.lacked_here == lacked_here):
                 request = SendAgain(bucket=self.found.bucket, identity=self.identity, slots=slots)
-                await (self._ask(request) if lacked_here else self.trees.send_again(self.found.region, request))
+                await (
+                    self._send_request(request) if lacked_here else self.trees.send_again(self.found.region, request)
+                )
                 _RESENT_VERSIONS.add(len(slots), region=self.found.region.name)
 
-    async def _ask(self, request: Ask[A]) -> A:
+    async def _send_request(self, request: Ask[A]) -> A:
         return await self.links.ask(self.found.region, request, deadline=self.clock.monotonic() + ASK_SECONDS)
 
 
@@ -239,7 +243,10 @@ def _find_differences(
 
 
 def _differing_nodes(mine: Sequence[TreeNode], theirs: Sequence[TreeNode], first: int) -> dict[int, int]:
-    """Maps each differing node number from `first` on, in order, to the larger of its two version counts."""
+    """Returns the Merkle nodes that differ between the regions, in order, starting at node number `first`.
+
+    The result maps each node's number to the larger of the two regions' version counts for that node.
+    """
     differing = sorted((node.number, node.versions) for node in set(mine) ^ set(theirs))
     return {number: versions for number, versions in differing if number >= first}
 

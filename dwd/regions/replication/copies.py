@@ -1,7 +1,7 @@
 """Reports which versions this region stores, so that another region can delete its own copies.
 
 Invariant: a region answers only if it stores the whole bucket and is not dropping its own copies. A region records its
-job before it asks, so two regions never rely on each other.
+drop job before it asks. So two regions never both delete a version because the other still has it.
 """
 
 from __future__ import annotations
@@ -37,7 +37,10 @@ BUCKET_GONE = "geo.bucket_gone"
 
 @frozen
 class Held:
-    """The fields of a version's CRDT register that a comparison needs. `dot`, the write ID, is 0 if absent."""
+    """What a region stores for one version: the fields of its CRDT register that a comparison needs.
+
+    `dot` is the ID of the write, or 0 if the region has no entry for the version.
+    """
 
     dot: Stamp = NO_DOT
     dated: Stamp = NO_DOT
@@ -50,7 +53,7 @@ class Held:
     """Whether this tombstone resolves a conflict by keeping its content, and is not about to be collected."""
 
     def has_deleted(self, one: Sighting) -> bool:
-        """Returns whether this is a tombstone that had seen the version with all its edits."""
+        """Returns whether this is a tombstone whose writer had seen the given version and all its edits."""
         is_later = (self.dated, self.dot) > one.rank
         return not self.lives and is_later and all(covers(self.vector, dot) for dot in (one.dot, *one.edits))
 
@@ -63,7 +66,10 @@ class Held:
         return not self.dot and self.horizon > one.dot
 
     def may_follow_deletion_of(self, one: Sighting) -> bool:
-        """Returns whether this is a later write that may follow an already collected deletion of the version."""
+        """Returns whether this write is later than the version, and the version may have been deleted in between.
+
+        That is possible if the deletion's tombstone could already have been garbage-collected.
+        """
         return self.dated > one.dated and self.horizon > one.dot
 
 
@@ -102,9 +108,9 @@ class CopyCheck:
 
     def serve(self, links: Links) -> None:
         """Registers the handler for requests from other regions."""
-        links.serve(AskAboutCopies, self._copies)
+        links.serve(AskAboutCopies, self._report_copies)
 
-    async def _copies(self, asker: Region, ask: AskAboutCopies) -> CopiesAnswer:
+    async def _report_copies(self, asker: Region, ask: AskAboutCopies) -> CopiesAnswer:
         if len(ask.slots) > STEP_ROWS:
             raise InvalidArgument("geo.malformed", f"a request can contain at most {STEP_ROWS} versions")
         await self._require_full_copy(asker, ask.bucket, ask.identity)
@@ -142,7 +148,10 @@ class CopyCheck:
         return len(delivery.reached) < len(delivery.filters)
 
     async def _require_feeds_ended(self, asker: Region, bucket: str) -> None:
-        """Raises Unavailable until every shard has ended the caller's feed, so that a later feed resends everything."""
+        """Raises Unavailable until every shard has stopped replicating the bucket to the calling region.
+
+        If replication to that region starts again later, it then resends everything.
+        """
         require_version(DropCopies(bucket=bucket, copies=()), self._meta.version(CONTROL_GROUP))
         follows = self._meta.view.replication(bucket).holds(asker)
         for group in self._meta.holders(bucket):

@@ -16,7 +16,7 @@ from dwd.regions.replication.tree import queue_retries
 async def list_dead_letters(
     meta: MetaClient, bucket: str, region: RegionId, *, key: str = "", deadline: float
 ) -> AsyncIterator[list[Sighting]]:
-    """Yields the dead letters of a bucket, or of one key. Raises as `MetaClient` does."""
+    """Yields pages of the changes that `region` rejected, for a bucket or one key. Raises as `MetaClient` does."""
     for group in (meta.view.group_of(bucket, key),) if key else meta.holders(bucket):
         query = SurveyFailures(bucket=bucket, region=region, parked=True, after=Slot(key=key, name=0))
         while True:
@@ -29,7 +29,10 @@ async def list_dead_letters(
 
 
 async def retry(meta: MetaClient, bucket: str, region: RegionId, *, key: str = "", force: bool, deadline: float) -> int:
-    """Makes dead letters due now, and returns how many. Those that are refused again are deferred again."""
+    """Queues the changes that `region` rejected for an immediate retry, and returns how many there are.
+
+    A change that is rejected again becomes a dead letter again.
+    """
     count = 0
     async for page in list_dead_letters(meta, bucket, region, key=key, deadline=deadline):
         retries = []

@@ -33,7 +33,10 @@ class Delegates:
         self._avoided_until: dict[tuple[NodeId, RegionId], float] = {}
 
     async def try_send(self, order: SendBlock) -> Acknowledgement | None:
-        """Returns the region's answer, or None if this node has to send the block."""
+        """Asks the next node in turn to send the block, and returns the remote region's answer.
+
+        Returns None if this node has to send the block, because it is next or the other node failed.
+        """
         if (node := self._choose_node(order.region)) == self._node:
             return None
         try:

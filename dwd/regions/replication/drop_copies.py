@@ -45,9 +45,10 @@ AGAIN_SECONDS = 3_600.0
 
 @frozen
 class UnknownCopies:
-    """Marks a bucket with a local copy that its current regions have no record of, until its copies are dropped.
+    """Records that this region has a version that the bucket's current regions know nothing about.
 
-    Once those regions collect newer tombstones, that copy looks deleted. A later job must not conclude that it is.
+    Once those regions garbage-collect newer tombstones, the version looks as if it had been deleted. This record stops
+    a later job from concluding that. It stays until the bucket's local copies are dropped.
     """
 
 
@@ -70,7 +71,7 @@ class DropCopiesKind:
         if await backlogs(self._meta, bucket=bucket, deadline=self._new_deadline()):
             raise _copies_needed_error(f"changes to bucket {bucket} are still being replicated")
         for holder in holders:
-            await self._ask(holder, bucket, ())
+            await self._fetch_version_states(holder, bucket, ())
         names = ", ".join(holder.name for holder in holders)
         line = f"compare each copy of bucket {bucket} with {names}, then drop all of them from this region"
         return JobPlan(
@@ -91,7 +92,7 @@ class DropCopiesKind:
             after = Slot(key=key, name=name)
         first = (await self._find_full_replicas(bucket))[0]
         async for page in self._trees.pages(first, bucket, self._meta.view.shared_bucket_id(bucket), after):
-            if losers := await self._compare(bucket, page, first, forced=job.plan.details == FORCED):
+            if losers := await self._compare_with_replicas(bucket, page, first, forced=job.plan.details == FORCED):
                 await self._drop(job, bucket, losers)  # they become conflict records, which travel to the holders
                 raise _copies_needed_error(f"{losers[0].slot.key!r} conflicts with a write from another region")
             if job.step_name == DROP:
@@ -132,7 +133,9 @@ class DropCopiesKind:
             raise _copies_needed_error(f"a region of bucket {bucket} is fenced or removed")
         return holders
 
-    async def _compare(self, bucket: str, page: Sequence[Sighting], first: Region, *, forced: bool) -> list[Copy]:
+    async def _compare_with_replicas(
+        self, bucket: str, page: Sequence[Sighting], first: Region, *, forced: bool
+    ) -> list[Copy]:
         """Returns the local versions that lost a conflict with a concurrent write in one of the bucket's regions.
 
         Raises Unavailable unless every other version is in all those regions, or was delivered and deleted there.
@@ -143,7 +146,7 @@ class DropCopiesKind:
             if entry.delivery is not Delivery.ACKNOWLEDGED or entry.left_out or first not in holders:
                 raise _copies_needed_error(f"{entry.slot.key!r} has not reached region {first.name}")
         versions = [entry for entry in page if not entry.deleted]
-        answers = [await self._ask(holder, bucket, versions) for holder in holders]
+        answers = [await self._fetch_version_states(holder, bucket, versions) for holder in holders]
         trusts_horizon = await self._unknown.find(bucket) is None
         losers = []
         for entry, *remotes in zip(versions, *answers, strict=True):
@@ -161,14 +164,14 @@ class DropCopiesKind:
                     ),
                 )
             for holder, remote in zip(holders, remotes, strict=True):
-                if _displaces(remote, entry):
+                if _has_won_conflict(remote, entry):
                     losers.append(Copy(slot=entry.slot, changed=entry.changed, withdrawn=True, lost_to=remote.dated))
                     break
-                if not (_includes(remote, entry) or (is_gone and not remote.dot)):
+                if not (_is_same_or_newer(remote, entry) or (is_gone and not remote.dot)):
                     raise _copies_needed_error(f"region {holder.name} lacks {entry.slot.key!r}")
         return losers
 
-    async def _ask(self, holder: Region, bucket: str, versions: Sequence[Sighting]) -> list[Held]:
+    async def _fetch_version_states(self, holder: Region, bucket: str, versions: Sequence[Sighting]) -> list[Held]:
         identity, slots = self._meta.view.shared_bucket_id(bucket), tuple(entry.slot for entry in versions)
         request = AskAboutCopies(bucket=bucket, identity=identity, slots=slots, leaving=True)
         try:
@@ -210,11 +213,11 @@ class LeftBuckets:
         for move, due in self._due.items():
             if due <= self._clock.monotonic() and not find_drop_job(view, move[0]):
                 with suppress(Unavailable, Conflict, NotFound):
-                    await self._start(move[0])
+                    await self._start_drop_job(move[0])
                     self._due[move] = self._clock.monotonic() + AGAIN_SECONDS
         return Progress.IDLE
 
-    async def _start(self, bucket: str) -> None:
+    async def _start_drop_job(self, bucket: str) -> None:
         if await self._kind.count_copies(bucket):
             deadline = self._clock.monotonic() + LOCAL_SECONDS
             await self._jobs.start(
@@ -222,12 +225,12 @@ class LeftBuckets:
             )
 
 
-def _includes(remote: Held, local: Sighting) -> bool:
+def _is_same_or_newer(remote: Held, local: Sighting) -> bool:
     rank = (remote.dated, remote.dot)
     return rank > local.rank or (rank == local.rank and all(covers(remote.edits, dot) for dot in local.edits))
 
 
-def _displaces(remote: Held, local: Sighting) -> bool:
+def _has_won_conflict(remote: Held, local: Sighting) -> bool:
     """Returns whether the remote write won against the local write without having seen it."""
     unseen = (remote.dated, remote.dot) > local.rank and not covers(remote.vector, local.dot)
     return unseen and not remote.may_follow_deletion_of(local)

@@ -1,9 +1,10 @@
-"""Checks old versions against the tombstone horizons of other regions, which may have deleted and forgotten them.
+"""Asks other regions whether they may have deleted an old version and garbage-collected its tombstone.
 
-A region knows up to when it has collected tombstones, and rejects older versions. One that joined later has no such
-horizon, and cannot tell its initial sync from stale data. So it accepts only what no other region would reject.
+A region's horizon is the time up to which it has collected tombstones, and it rejects older versions. A region that
+joined later has no such horizon, and cannot tell its initial sync from stale data. So it accepts only what no other
+region would reject.
 
-Hazard: fenced and removed regions are not asked, or no region could be seeded to replace a lost one.
+Hazard: fenced and removed regions are not asked. Otherwise a new region could never be filled to replace a lost one.
 """
 
 from __future__ import annotations
@@ -39,7 +40,10 @@ OUTLIVED_BUCKET = error_to_ack(
         hint="delete the remaining copy, or force its replication to keep it",
     )
 )
-"""A rejection made by the sender. The receiver cannot detect this, as its tombstones were deleted with the bucket."""
+"""The sender's own rejection of a version that predates the deletion of its bucket.
+
+The receiver cannot detect this case, because its tombstones were deleted with the bucket.
+"""
 
 
 @frozen
@@ -71,7 +75,7 @@ class HorizonCheck:
 
     def __init__(self, meta: MetaClient, links: Links, clock: Clock) -> None:
         self._meta, self._links, self._clock = meta, links, clock
-        links.serve(AskAboutDoubts, self._answer)
+        links.serve(AskAboutDoubts, self._report_maybe_deleted)
 
     async def find_rejections(
         self, sender: Region, offer: Offer, new: Iterable[Offered]
@@ -88,7 +92,7 @@ class HorizonCheck:
             self._links, [peer for peer in peers if peer.number != sender.number], request, self._new_deadline()
         )
 
-    async def _answer(self, asking: Region, request: AskAboutDoubts) -> DoubtsAnswer:
+    async def _report_maybe_deleted(self, asking: Region, request: AskAboutDoubts) -> DoubtsAnswer:
         view, bucket = self._meta.view, request.bucket
         if len(request.doubts) > OFFERED_MAX:
             raise InvalidArgument("geo.malformed", f"a request can contain at most {OFFERED_MAX} versions")
@@ -114,10 +118,10 @@ def has_outlived_bucket(reason: str) -> bool:
 
 
 async def force_filtered_entries(replicator: ObjectReplicator, owed: list[Debt], sifted: int) -> list[Debt]:
-    """Marks entries that earlier filters excluded as forced, since they may predate the receiver's tombstone horizon.
+    """Sets `forced` on the retry-queue entries that earlier replication filters had excluded.
 
-    An entry is unchanged if another region rejects it or does not answer. If the version exists, that region sends it
-    too.
+    The receiver might otherwise reject them as older than the tombstones that it has collected. An entry stays unforced
+    if a third region rejects it or does not answer. If the version still exists, that third region sends it too.
     """
     view, clock, bucket = replicator.context.meta.view, replicator.context.clock, replicator.row.name
     settings, federation = view.replication(bucket), view.federation()
@@ -147,7 +151,7 @@ async def _collect_rejections(
 ) -> dict[Slot, Acknowledgement]:
     rejections: dict[Slot, Acknowledgement] = {}
 
-    async def ask(region: Region) -> None:
+    async def query_region(region: Region) -> None:
         try:
             answer = await links.ask(region, request, deadline=deadline)
         except InvariantViolation:
@@ -159,7 +163,7 @@ async def _collect_rejections(
             rejections.update(dict.fromkeys(answer.slots, error_to_ack(reword_error(make_maybe_deleted_error()))))
 
     unfenced = [holder for holder in holders if holder.state is not RegionState.FENCED]
-    await for_each_concurrent(unfenced, ask, at_once=len(unfenced))
+    await for_each_concurrent(unfenced, query_region, at_once=len(unfenced))
     return rejections
 
 

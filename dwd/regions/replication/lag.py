@@ -87,7 +87,10 @@ async def _read_bucket_backlogs(
     without_parked: bool,
     deadline: float,
 ) -> list[Backlog]:
-    """Returns one bucket's backlogs in a shard. A region whose feed is not ready is assumed to lack everything."""
+    """Returns one bucket's backlogs in a shard.
+
+    If the shard is not yet set up to replicate the bucket to a region, that region is assumed to lack every object.
+    """
     peers = _filters_by_peer(meta, federation, row, share)
     by_region: dict[RegionId, Backlog] = {}
     following: set[RegionId] = set()

@@ -71,7 +71,7 @@ class _Scan:
 
 
 class LagWatch:
-    """A `Worker` that caches `dwd.regions.replication.lag.backlogs` in `backlogs`, which is `age_seconds` old."""
+    """A `Worker` that caches the replication backlogs in `backlogs`. `age_seconds` is the age of that cache."""
 
     name = "geo.lag"
 
@@ -96,7 +96,7 @@ class LagWatch:
         return tuple(self._by_bucket.get(bucket, ()))
 
     def by_shard(self) -> dict[GroupId, tuple[Backlog, ...]]:
-        """Returns the backlogs before they were summed."""
+        """Returns the cached backlogs of each shard."""
         return {group: scan.backlogs for group, scan in self._scans.items()}
 
     def invalidate(self) -> None:

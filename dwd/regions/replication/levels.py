@@ -34,7 +34,7 @@ _GUARDED = counter(
 
 
 class Levels:
-    """Implements `OtherRegions`."""
+    """Implements `OtherRegions`: runs quorum requests, and slows or rejects writes when replication lags."""
 
     def __init__(self, *, context: Context, links: Links, sender: Sender, lag: LagWatch) -> None:
         self._context = context
@@ -50,6 +50,7 @@ class Levels:
     def majority(
         self, federation: Federation, row: BucketRow, settings: Replication, key: str, *, deadline: float
     ) -> Quorum:
+        """Returns a `Quorum` that reads and writes the key in a majority of the bucket's regions."""
         return Quorum(
             context=self._context,
             links=self._links,
@@ -62,6 +63,7 @@ class Levels:
         )
 
     async def guard(self, row: BucketRow, settings: Replication, *, deadline: float) -> None:
+        """Delays a write as the lag nears the bucket's RPO. At the RPO, raises Busy if the bucket is set to refuse."""
         if settings.rpo_guard is RpoGuard.OFF or not settings.rpo_seconds:
             return
         seconds, reason = self._lag_at_most(row.name)
@@ -101,5 +103,8 @@ class Levels:
 
 
 def pause_seconds(lag_seconds: float, rpo_seconds: int) -> float:
-    """Returns how long a write waits: not at all up to half the RPO, then longer in proportion."""
+    """Returns how long to delay a write.
+
+    The delay is zero while the lag is below half the RPO, and grows linearly to PAUSE_SECONDS_MAX at the RPO.
+    """
     return PAUSE_SECONDS_MAX * min(max(2 * lag_seconds / rpo_seconds - 1, 0.0), 1.0)

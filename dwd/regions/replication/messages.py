@@ -66,7 +66,7 @@ class Reception(IntEnum):
     """What a region did with a version."""
 
     TAKEN = 0
-    """The region has durably stored this version or a winning one, or replication rules exclude it."""
+    """The region has durably stored this version or one that supersedes it, or replication rules exclude it."""
     WANTED = 1
     """The region needs the bytes, or the version that replaces a resolved conflict record."""
     DEFERRED = 2
@@ -132,7 +132,10 @@ NO_PIECE = Piece(data=b"", wire_packing=0, length=0, crc32c=0)
 
 @frozen
 class SendBlock:
-    """Asks a node of this region to read a block and send it, either as the block of `whole` or in `staged`."""
+    """Asks a node of this region to read a block and send it to another region.
+
+    The node attaches the block to `whole`, a version with a single block, or to `staged`, a piece of a large version.
+    """
 
     region: RegionId
     bucket: str

@@ -57,7 +57,10 @@ DELEGATED_BYTES_MIN = 256 * KIB
 """A smaller block is not worth a call to another node."""
 HALTED = frozenset({RegionState.PAUSED, RegionState.REMOVED})
 SENT_UNCOUNTED = "geo.sent_uncounted"
-"""The control group setting that names the failover whose RPO measurement senders no longer wait for."""
+"""The name of a control group setting whose value identifies a failover.
+
+Senders no longer wait for that failover's RPO to be measured.
+"""
 
 _SENT = counter("dwd.geo.sent", "Object bytes sent, by region", "By", labels=("region",), needed_by=Audience.PLANNERS)
 _SECONDS = histogram(
@@ -121,7 +124,7 @@ class ObjectReplicator:
         async def send(first: int) -> None:
             batch = parcels[first : first + OFFERED_MAX]
             async with self.reserve(sum(item.size_bytes for item in batch), Offer):
-                answers[first : first + len(batch)] = await self._ask(
+                answers[first : first + len(batch)] = await self._send_throttled_offer(
                     [self._encode_or_omit_content(item) for item in batch]
                 )
 
@@ -144,18 +147,21 @@ class ObjectReplicator:
             return await self._send_conflict_resolution(version, forced=forced)
         if version.content is not None and len(parcel.blocks) == 1 and not version.content.parts:
             return await self._send_single_block(version, parcel.blocks[0])
-        (answer,) = await self._ask([version])
+        (answer,) = await self._send_throttled_offer([version])
         if version.content is None or answer.reception is not Reception.WANTED:
             return answer
         answer = await self._send_in_pieces(version, version.content, answer)
-        return (await self._ask([version]))[0] if answer == TAKEN else answer
+        return (await self._send_throttled_offer([version]))[0] if answer == TAKEN else answer
 
     def reserve(self, size: int, line: type) -> AbstractAsyncContextManager[None, None]:
-        """Reserves transfer memory, with a long timeout. A timeout would cancel the batch and waste its sent bytes."""
+        """Reserves `size` bytes of transfer memory.
+
+        The timeout is long, because timing out would cancel the batch and waste the bytes already sent.
+        """
         return self.room.hold(size, deadline=self.room.deadline_after(SLOW_LINK_SECONDS), line=line)
 
     async def send_for_leader(self, order: SendBlock) -> Acknowledgement:
-        """Sends a block that the shard's leader delegated, and has reserved in the leader's own window.
+        """Sends a block on behalf of the shard's leader, which has already reserved room in its own send window.
 
         Raises DwError if the block cannot be read or sent.
         """
@@ -171,13 +177,13 @@ class ObjectReplicator:
             forced=forced,
             deadline=self._new_deadline(),
         )
-        (answer,) = await self._ask([tombstone])
+        (answer,) = await self._send_throttled_offer([tombstone])
         return withheld if answer.reception is Reception.WANTED else answer
 
     async def _send_single_block(self, version: Offered, placed: PlacedBlock) -> Acknowledgement:
         reservation = await self.window.reserve(placed.content.length, (Offered, self.has_time is None))
         try:
-            order = replace(self._make_order(placed), whole=version)
+            order = replace(self._build_send_request(placed), whole=version)
             answer = await self._send_block(order, BlockProgress.completed(), BlockProgress())
             if answer == TAKEN:
                 self.window.record_delivery(reservation)
@@ -214,14 +220,14 @@ class ObjectReplicator:
                 piece=NO_PIECE,
                 early=not previous.acknowledged.is_set(),
             )
-            return await self._send_block(replace(self._make_order(placed), staged=request), previous, own)
+            return await self._send_block(replace(self._build_send_request(placed), staged=request), previous, own)
 
         flow = (OfferPiece, self.has_time is None)
         async with aclosing(list_blocks(wanted.offset)) as blocks:
             answer = await send_blocks(blocks, send, self.window, flow, pipelined=wanted.accepts_early)
         return WANTED if is_replaced else answer
 
-    def _make_order(self, placed: PlacedBlock) -> SendBlock:
+    def _build_send_request(self, placed: PlacedBlock) -> SendBlock:
         return SendBlock(region=self.region.number, bucket=self.row.name, identity=self.identity, placed=placed)
 
     async def _send_block(self, order: SendBlock, previous: BlockProgress, own: BlockProgress) -> Acknowledgement:
@@ -232,7 +238,7 @@ class ObjectReplicator:
             own.sent.set()
             if (answer := await self.delegates.try_send(order)) is not None:
                 return answer
-        piece = await self._read(order.placed)
+        piece = await self._read_piece(order.placed)
         if isinstance(piece, Acknowledgement):
             return piece
         await previous.sent.wait()  # under a low limit, an early block would wait at the receiver for minutes
@@ -259,7 +265,7 @@ class ObjectReplicator:
         _SENT.add(len(piece.data), region=self.region.name)
         return answer
 
-    async def _ask(self, versions: Sequence[Offered]) -> tuple[Acknowledgement, ...]:
+    async def _send_throttled_offer(self, versions: Sequence[Offered]) -> tuple[Acknowledgement, ...]:
         inline_bytes = sum(len(version.inline.data) for version in versions if version.inline)
         await self.throttle.admit(self.region.number, inline_bytes)
         began = self.context.clock.monotonic()
@@ -312,7 +318,7 @@ class ObjectReplicator:
         except DwError as error:
             return error_to_ack(error)
 
-    async def _read(self, placed: PlacedBlock) -> Piece | Acknowledgement:
+    async def _read_piece(self, placed: PlacedBlock) -> Piece | Acknowledgement:
         try:
             return await payload_codec.read_piece(self.context, placed, deadline=self._new_deadline())
         except InvariantViolation:
@@ -332,6 +338,9 @@ class ObjectReplicator:
 
 
 def awaited_count(view: ControlView) -> Failover | None:
-    """Returns the failover whose RPO this region has to correct before it sends anything."""
+    """Returns the failover for which this region still has to count its unreplicated changes, or None.
+
+    The count corrects the failover's recorded RPO, and the region sends nothing until then.
+    """
     fence = None if (federation := view.federation()) is None else federation.find_unassessed_failover()
     return None if fence is None or view.topology().setting(SENT_UNCOUNTED) == fence.name else fence

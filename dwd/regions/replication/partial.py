@@ -1,8 +1,8 @@
-"""Keeps the keys in a partial replica of a bucket up to date, even if no rule selects their new versions.
+"""Keeps up to date the keys of a partial replica, which is a region that stores only part of a bucket.
 
-Such a version is offered without content, and the receiver requests it if it stores an earlier one. That earlier
-version may still be in flight. So the partial replica offers back everything it accepts, and a full replica then queues
-the later versions for it.
+A new version that no replication rule selects is offered without content. The receiver requests the content if it
+stores an earlier version of the key. That earlier version may still be in flight. So the partial replica offers back
+every version that it accepts, and a full replica responds by queuing the key's later versions.
 """
 
 from __future__ import annotations
@@ -28,7 +28,10 @@ async def has_same_or_earlier(
 
 
 async def queue_later_versions(meta: MetaClient, bucket: str, sender: Region, one: Offered, *, deadline: float) -> None:
-    """Queues a key's next and newest versions, and later edits, for a sender that is a partial replica."""
+    """If the sender stores only part of the bucket, queues newer changes to the offered key for that sender.
+
+    These are the key's next and newest versions, and later edits of the offered version.
+    """
     settings, federation = readable_replication(meta.view, bucket), meta.view.federation()
     if settings is None or not settings.rules or federation is None or one.register.deleted:
         return
@@ -44,7 +47,10 @@ async def queue_later_versions(meta: MetaClient, bucket: str, sender: Region, on
 
 
 def source_of(meta: MetaClient, bucket: str, sender: Region, one: Offered) -> Region:
-    """Returns the region that need not be offered the version: its sender, unless this is a partial replica."""
+    """Returns the region to record as a received version's source. The version is not offered to that region.
+
+    Normally this is the sender. A partial replica names itself, so that it offers the version back to the sender.
+    """
     settings, federation = readable_replication(meta.view, bucket), meta.view.federation()
     if settings is None or not settings.rules or federation is None or one.register.deleted:
         return sender
@@ -54,7 +60,7 @@ def source_of(meta: MetaClient, bucket: str, sender: Region, one: Offered) -> Re
 async def _find_key_versions(
     meta: MetaClient, bucket: str, offered: Offered, deadline: float
 ) -> list[tuple[int, SharedEntry]]:
-    """Returns versions of the key, each with how far it is ahead of the one that is offered."""
+    """Returns local versions of the offered key, each with its rank minus the offered version's rank."""
     if not (rank := rank_of(offered.slot, offered.register.client_dot)):
         return []
     query = FindRelatives(bucket=bucket, key=offered.slot.key, rank=rank)

@@ -64,7 +64,7 @@ def unwrap_content_key(keys: ObjectKeys, row: BucketRow, key: str, content: Cont
 
 
 async def read_piece(context: Context, placed: PlacedBlock, *, deadline: float) -> Piece:
-    """Returns an extent in the form that is sent. Raises as `BlockStore.read` does."""
+    """Reads an extent, and compresses it for sending unless it is stored packed. Raises as `BlockStore.read` does."""
     piece = await read_extent(context, placed, deadline=deadline)
     return piece if placed.content.packing else await _offload_if_large(context, _compress_piece, piece)
 

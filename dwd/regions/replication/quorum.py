@@ -43,7 +43,10 @@ PATIENCE_SECONDS = 10.0
 """How long a step is retried after transient errors."""
 AGAIN_SECONDS_MIN, AGAIN_SECONDS_MAX = 0.05, 1.0
 HEAD_START_SECONDS = 2.0
-"""How long only the regions that answered first are contacted. The others get the bytes by normal replication."""
+"""For this long, only the regions that have already answered this request are contacted.
+
+The other regions get the bytes by normal replication.
+"""
 VERSIONS_AT_ONCE = 8
 _TIMED_OUT = "timed out"
 
@@ -85,7 +88,7 @@ class Quorum:
         self._row, self._key, self._deadline = row, key, deadline
         self._peers_needed = (len(peers) + 1) // 2
         self._floor = 0
-        """The version from which this region has everything that a majority has."""
+        """From this version of the key onward, this region has every version that a majority has."""
         self._last_pages: dict[str, dict[Slot, SharedEntry]] = {}
         """The last page of each region that has answered."""
 
@@ -95,7 +98,7 @@ class Quorum:
             return
         floor = (await self._read_local_state(version)).floor
         while True:
-            missing = await self._run_on_majority(partial(self._learn_from, version, floor))
+            missing = await self._run_on_majority(partial(self._fetch_missing_versions, version, floor))
             if missing:
                 raise self._no_quorum_error(missing)
             self._floor, floor = floor, (await self._read_local_state(version)).floor
@@ -119,12 +122,12 @@ class Quorum:
         if missing:
             raise self._no_quorum_error(missing)
 
-    async def _learn_from(self, version: int, floor: int, region: Region) -> None:
+    async def _fetch_missing_versions(self, version: int, floor: int, region: Region) -> None:
         async def fetch(entry: SharedEntry) -> None:
             request = AskToCarry(bucket=query.bucket, identity=query.identity, slot=entry.slot)
             await retry_until_accepted(partial(self._links.ask, region, request, deadline=self._deadline))
 
-        query = self._query(version, floor)
+        query = self._build_query(version, floor)
         while True:
             deadline = min(self._deadline, self._clock.monotonic() + ASK_SECONDS)
             page = await self._links.ask(region, AskKeyState(query=query), deadline=deadline)
@@ -156,11 +159,14 @@ class Quorum:
                 return
 
     async def _run_on_majority(self, act: Callable[[Region], Awaitable[None]]) -> dict[str, str]:
-        """Runs `act` until it succeeds for a majority. Returns an empty dict, or else the failures by region."""
+        """Runs `act` for the other regions until it has succeeded for a majority.
+
+        Returns an empty dict on success. Otherwise, returns why it failed, by region name.
+        """
         missing = {region.name: _TIMED_OUT for region in self._peers}
         failures_max, preferred = len(self._peers) - self._peers_needed, set(self._last_pages)
 
-        async def attempt(region: Region) -> None:
+        async def run_once(region: Region) -> None:
             try:
                 require_replicating(self._own, region)
                 await act(region)
@@ -168,11 +174,11 @@ class Quorum:
                 missing[region.name] = error.message
                 raise
 
-        async def reach(region: Region) -> None:
+        async def run_with_retries(region: Region) -> None:
             if preferred and region.name not in preferred:
                 await asyncio.sleep(HEAD_START_SECONDS)
             try:
-                await self._retry_with_backoff(partial(attempt, region))
+                await self._retry_with_backoff(partial(run_once, region))
             except InvariantViolation:
                 raise
             except DwError:
@@ -185,7 +191,7 @@ class Quorum:
         try:
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._deadline - self._clock.monotonic()), asyncio.TaskGroup() as group:
-                    tasks = [group.create_task(reach(region)) for region in self._peers]
+                    tasks = [group.create_task(run_with_retries(region)) for region in self._peers]
         except BaseExceptionGroup as failures:
             raise first_error(failures) from failures
         return missing if len(missing) > failures_max else {}
@@ -204,10 +210,10 @@ class Quorum:
     async def _read_local_state(self, version: int, floor: int = 0) -> KeyStateAnswer:
         """Reads the key's local state. For a new bucket, retries until its shard is ready to replicate it."""
         return await self._retry_with_backoff(
-            lambda: key_state(self._meta, self._query(version, floor), deadline=self._deadline)
+            lambda: key_state(self._meta, self._build_query(version, floor), deadline=self._deadline)
         )
 
-    def _query(self, version: int, floor: int) -> GetKeyState:
+    def _build_query(self, version: int, floor: int) -> GetKeyState:
         identity = self._meta.view.shared_bucket_id(self._row.name)
         return GetKeyState(bucket=self._row.name, identity=identity, key=self._key, version=version, floor=floor)
 

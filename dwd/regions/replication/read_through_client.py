@@ -1,4 +1,4 @@
-"""Finds a version that this region lacks in the others, and reads it from there.
+"""Looks up in other regions a version that this region lacks, and reads it from one of them.
 
 Invariants:
 * the registers of all regions that answer are merged first, so a tombstone in any of them hides the version;
@@ -217,7 +217,10 @@ class ReadThroughClient:
     async def _fetch_tombstones(
         self, own: Region, states: dict[Region, KeyStateAnswer], query: GetKeyState, deadline: float
     ) -> None:
-        """Fetches the tombstones of versions that are still here, since this region may answer from its own rows."""
+        """Fetches other regions' tombstones for versions that are still live in this region.
+
+        Otherwise this region could serve a deleted version from its own rows.
+        """
         live = {entry.slot: entry.register for entry in states[own].entries if not entry.register.deleted}
         deleted = {
             entry.slot: region
@@ -240,10 +243,10 @@ class ReadThroughClient:
         states: dict[Region, KeyStateAnswer] = {}
         began = self._clock.monotonic()
 
-        async def ask(region: Region) -> None:
+        async def query_region(region: Region) -> None:
             try:
                 require_replicating(own, region)
-                states[region] = await self._state(region, query, min(deadline, began + FIND_SECONDS))
+                states[region] = await self._read_key_state(region, query, min(deadline, began + FIND_SECONDS))
             except InvariantViolation:
                 raise
             except DwError:
@@ -252,12 +255,12 @@ class ReadThroughClient:
 
         await for_each_concurrent(
             [peer for peer in sources if self._avoided_until.get(peer.number, began) <= began],
-            ask,
+            query_region,
             at_once=len(sources),
         )
-        return {own: await self._state(None, query, deadline), **states}
+        return {own: await self._read_key_state(None, query, deadline), **states}
 
-    async def _state(self, region: Region | None, query: GetKeyState, deadline: float) -> KeyStateAnswer:
+    async def _read_key_state(self, region: Region | None, query: GetKeyState, deadline: float) -> KeyStateAnswer:
         """Reads and joins all pages of the key's state in a region, or in the local one if `region` is None."""
         pages: list[KeyStateAnswer] = []
         while len(pages) < PAGES_MAX:
@@ -319,5 +322,8 @@ def _require_undisputed(own: Region, states: dict[Region, KeyStateAnswer], setti
 
 
 def _is_ahead(candidate: Register, current: Register) -> bool:
-    """Returns whether `candidate` is a later write, or the same with more edits. Tags and grants control access."""
+    """Returns whether `candidate` is a later write than `current`, or the same write with more edits.
+
+    Edits matter because they change tags and grants, which control access.
+    """
     return candidate.rank > current.rank or (candidate != current and merge(current, candidate) == candidate)

@@ -77,12 +77,15 @@ class ReadThroughPins:
             version.readers[region] = bucket
 
     def find_bucket(self, name: Hashable, region: RegionId) -> BucketRow | None:
-        """Returns the version's former bucket, if the region has begun to read the version."""
+        """Returns the bucket's row as it was when the region last read the pinned version, or None if it never did."""
         version = self._versions.get(name)
         return version.readers.get(region) if version else None
 
     async def add(self, name: Hashable, row: ObjectRow, answer: ObjectAnswer) -> None:
-        """Pins a version, given its first blocks in `answer`. Raises Busy unless an earlier pin can be kept."""
+        """Pins a version, given its first blocks in `answer`.
+
+        If there is no room for the new pin, keeps the version's existing pin, or raises Busy if there is none.
+        """
         try:
             with ExitStack() as stack:
                 version = _PinnedVersion(self._context, row, answer)

@@ -1,4 +1,7 @@
-"""Serves versions to regions that read through, and moves those versions to the front of their queues."""
+"""Serves versions to regions whose clients read them before they have been replicated there.
+
+Each such version also moves to the front of the replication queue for that region.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,7 @@ from dwd.regions.replication.tree import queue_retries
 
 @frozen
 class LendVersion(Ask[Offered]):
-    """Asks a region for the content of the write `dot`."""
+    """Asks a region for the content of a version. `dot` is the ID of the write that must have created it."""
 
     bucket: str
     identity: int
@@ -84,7 +87,7 @@ class ReadThroughServer:
         return payload_codec.encode_offer(self._context.keys, row, parcel, parcel.entry.changed)
 
     async def _serve_block(self, asking: Region, ask: LendBlock) -> LentBlock:
-        row, blocks = await self._find_permitted(asking, ask.version, max(ask.offset, 0))
+        row, blocks = await self._authorize_and_find_blocks(asking, ask.version, max(ask.offset, 0))
         replicator, placed = self._replicator(asking, row), blocks[0]
         async with replicator.reserve(placed.content.length, LendBlock):
             piece = await payload_codec.read_piece(self._context, placed, deadline=self._new_deadline())
@@ -92,7 +95,7 @@ class ReadThroughServer:
         ends = tuple(block.end for block in blocks)
         return LentBlock(piece=piece, offset=placed.offset, within=placed.within, salt=placed.salt, block_ends=ends)
 
-    async def _find_permitted(
+    async def _authorize_and_find_blocks(
         self, caller: Region, version: LendVersion, offset: int
     ) -> tuple[BucketRow, Sequence[PlacedBlock]]:
         """Checks access, and returns the bucket and the blocks from `offset` on.
@@ -145,7 +148,7 @@ class ReadThroughServer:
 
 
 def require_shared_bucket(view: ControlView, asking: Region, name: str, identity: int) -> BucketRow:
-    """Returns the bucket if both regions store it, or if this region seeds the caller.
+    """Returns the bucket if both regions store it, or if the caller gets its initial copy from this region.
 
     Raises DwError otherwise, for example if the caller is a witness.
     """

@@ -45,16 +45,16 @@ from dwd.runtime.tasks import Tasks
 
 EPOCH = "dwd-region-epoch"
 SHUNNED_SECONDS = 5.0
-"""How long an endpoint that did not answer is tried last."""
+"""After an endpoint fails to answer, the region's other endpoints are tried first for this long."""
 LEAVE_SECONDS = 60.0
 """How long calls may go on over channels that were replaced."""
 KNOCK_SECONDS = 10.0
 LIMITS = Limits(calls_max=512, calls_per_peer_max=256, connections_max=256, wide_area=True)
 STRIPED_BYTES_MIN = 16 * KIB
 STRIPE_BYTES, STRIPE_REQUESTS = 2 * MIB, 8
-"""A request skips a connection that has this many bytes in flight, or this multiple of the request's size."""
+"""A connection counts as full with STRIPE_BYTES in flight, or STRIPE_REQUESTS times the new request's size."""
 STRIPES_MAX = 16
-"""The connections for large requests from this node to one region."""
+"""The maximum number of connections for large requests from this node to one region."""
 STRIPES_PER_LISTENER = 96
 """The listener connections that all remote nodes share for large requests. The rest are for small requests."""
 
@@ -135,21 +135,21 @@ class GrpcLinks:
             self._server.renew(replace(self._credential, authority=bundle.encode()))
 
     def serve(self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
-        async def answer(request: bytes, context: grpc.aio.ServicerContext[Any, Any]) -> bytes:
+        async def handle_request(request: bytes, context: grpc.aio.ServicerContext[Any, Any]) -> bytes:
             return encode_value(
-                await handler(self._calling_region(context, kind.audience), decode_value(kind, request))
+                await handler(self._authorize_caller(context, kind.audience), decode_value(kind, request))
             )
 
-        self._add_unary_method(kind.__name__, answer)
+        self._add_unary_method(kind.__name__, handle_request)
 
     def serve_stream(self, name: str, handler: Callable[[Region, Carrier[bytes]], Awaitable[None]]) -> None:
         """Registers the handler for streams with this name. It receives the region that opened the stream."""
 
-        async def answer(_requests: object, context: grpc.aio.ServicerContext[Any, Any]) -> None:
-            await handler(self._calling_region(context, Audience.MEMBERS), GrpcServed(context))
+        async def handle_stream(_requests: object, context: grpc.aio.ServicerContext[Any, Any]) -> None:
+            await handler(self._authorize_caller(context, Audience.MEMBERS), GrpcServed(context))
 
         if self._server is not None:
-            self._server.add_generic(SERVICE, {name: grpc.stream_stream_rpc_method_handler(answer)})
+            self._server.add_generic(SERVICE, {name: grpc.stream_stream_rpc_method_handler(handle_stream)})
 
     @asynccontextmanager
     async def stream(self, region: Region, name: str) -> AsyncIterator[Carrier[bytes]]:
@@ -159,7 +159,9 @@ class GrpcLinks:
             key = _ChannelKey(region.authorities, address, bulk=True)
             reason = "" if key in self._channels else await _check_dial_target(address, KNOCK_SECONDS)
             if not reason:
-                rpc: Any = self._channel(key).stream_stream(f"/{SERVICE}/{name}")(metadata=self._metadata())
+                rpc: Any = self._get_or_open_channel(key).stream_stream(f"/{SERVICE}/{name}")(
+                    metadata=self._build_call_metadata()
+                )
                 stream = GrpcStream[bytes](rpc)
                 try:
                     await stream.connected(KNOCK_SECONDS)
@@ -178,13 +180,13 @@ class GrpcLinks:
     def serve_applications(self, handler: Callable[[str, Application], Awaitable[CharterNews]]) -> None:
         """Registers the handler for join requests. It receives the ID of the caller's join token."""
 
-        async def answer(request: bytes, context: grpc.aio.ServicerContext[Any, Any]) -> bytes:
+        async def handle_join_request(request: bytes, context: grpc.aio.ServicerContext[Any, Any]) -> bytes:
             return encode_value(await handler(peer_of(context).name, decode_value(Application, request)))
 
-        self._add_unary_method(Application.__name__, answer)
+        self._add_unary_method(Application.__name__, handle_join_request)
 
     async def ask(self, region: Region, request: Ask[A], *, deadline: float) -> A:
-        encoded, metadata = encode_value(request), self._metadata()
+        encoded, metadata = encode_value(request), self._build_call_metadata()
         first_failure, refusal = "", None
         for address in self._rotate_addresses(self._addresses(region)):
             key, seconds_left = (
@@ -250,10 +252,12 @@ class GrpcLinks:
         seconds: float,
         metadata: tuple[tuple[str, str], ...],
     ) -> bytes:
-        channel = self._channel(key)  # it connects only when it is used, and shows that the address was checked
+        channel = self._get_or_open_channel(
+            key
+        )  # it connects only when it is used, and shows that the address was checked
         if key.bulk and len(encoded) >= STRIPED_BYTES_MIN:
             key = self._choose_stripe(region, key, len(encoded))
-            channel = self._channel(key)
+            channel = self._get_or_open_channel(key)
         method: Any = channel.unary_unary(f"/{SERVICE}/{name}")
         self._unanswered_bytes[key] += len(encoded)
         try:
@@ -271,14 +275,14 @@ class GrpcLinks:
         chosen = min(stripes, key=lambda stripe: self._unanswered_bytes[stripe] // full_bytes, default=key)
         for spare in stripes[chosen.stripe : 2 * chosen.stripe]:  # a handshake would stall the window as it doubles
             if spare not in self._channels:
-                self._channel(spare).get_state(try_to_connect=True)
+                self._get_or_open_channel(spare).get_state(try_to_connect=True)
         return chosen
 
-    def _metadata(self) -> tuple[tuple[str, str], ...]:
+    def _build_call_metadata(self) -> tuple[tuple[str, str], ...]:
         federation = self._federation()
         return ((EPOCH, str(0 if federation is None else federation.own.epoch)),)
 
-    def _calling_region(self, context: grpc.aio.ServicerContext[Any, Any], audience: Audience) -> Region:
+    def _authorize_caller(self, context: grpc.aio.ServicerContext[Any, Any], audience: Audience) -> Region:
         epoch = next((str(value) for name, value in context.invocation_metadata() or () if name == EPOCH), "")
         return self._admission.region_of(peer_of(context), parse_number(epoch) or 0, audience)
 
@@ -296,7 +300,7 @@ class GrpcLinks:
             [*addresses[first:], *addresses[:first]], key=lambda address: self._avoided_until.get(address, 0) > now
         )
 
-    def _channel(self, key: _ChannelKey) -> grpc.aio.Channel:
+    def _get_or_open_channel(self, key: _ChannelKey) -> grpc.aio.Channel:
         if key not in self._channels:
             self._channels[key] = _dial(key.address, replace(self._credential, authority=key.authorities.encode()))
         return self._channels[key]
