@@ -6,7 +6,7 @@ from dwd.base.settings.declaration import Setting
 from dwd.base.settings.kinds import OneOf, Whole
 
 DEFAULT_ROWS = 10_000_000
-"""The lowest deleted-key limit that a quota implies.
+"""The minimum for a strong bucket's limit on deleted keys, when that limit is derived from a quota.
 
 Deleted keys accumulate over time, so a small quota would otherwise soon block ordinary use.
 """

@@ -46,7 +46,10 @@ from dwd.runtime.observability.metrics import Audience, counter
 
 SERVE_SECONDS = 20.0
 MERGES_AT_ONCE = 50
-"""Concurrent merges for one offer. They share a commit, and preparing them blocks the loop for a few milliseconds."""
+"""The maximum number of versions of one offer that are merged concurrently.
+
+The merges share a commit, and preparing them blocks the event loop for a few milliseconds.
+"""
 _TRANSIENT_CONFLICTS = frozenset({"meta.bucket_stale", "meta.layout_fenced", "meta.version_needed"})
 """The conflicts that end once this node's view is up to date."""
 
@@ -160,9 +163,10 @@ class Receiver:
                     raise
 
     async def _require_absent(self, offer: Offer, deadline: float) -> None:
-        """Raises Unavailable unless the bucket was deleted here, or another bucket has its name.
+        """Raises Unavailable unless the bucket was deleted in this region, or another bucket has its name.
 
-        A bucket that has yet to arrive needs its tombstones, as another node may merge the versions that they delete.
+        If the bucket has merely not arrived yet, offered tombstones must not be dropped. Another node may merge the
+        versions that those tombstones delete.
         """
         view = self._meta.view
         is_known = view.has_bucket_state(offer.bucket, offer.identity)
@@ -230,9 +234,11 @@ class Receiver:
     async def _resend_resolution(
         self, sender: Region, row: BucketRow, version: Offered, local: SharedEntry | None, deadline: float
     ) -> None:
-        """Queues the tombstone of a conflict record that the sender still has open.
+        """If the sender offers a conflict record that this region has deleted, queues the record's tombstone for the
+        sender.
 
-        The sender may have collected that tombstone before the winner arrived, and then recreated the record.
+        The sender may have garbage-collected that tombstone before the winning write arrived, and then recreated the
+        record.
         """
         if (
             local is not None
@@ -275,7 +281,11 @@ async def find_entries(
 
 
 def _answer_without_bucket(offer: Offer) -> OfferAnswer:
-    """Acknowledges deletions and defers everything else. The sender may need that before it can delete the bucket."""
+    """Answers an offer for a bucket that no longer exists in this region.
+
+    Deletions are acknowledged, because the sender may need that before it can delete the bucket. Hidden versions are
+    deferred. Raises Unavailable if the offer contains any other version.
+    """
     if any(not item.register.deleted and not is_hidden_version(item.slot.name) for item in offer.versions):
         raise unknown_bucket(offer.bucket)
     retry = error_to_ack(unknown_bucket(offer.bucket))

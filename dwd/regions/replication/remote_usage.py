@@ -49,19 +49,19 @@ class RemoteUsage:
 
     def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
         self._meta, self._links, self._clock = meta, links, clock
-        links.serve(AskCensus, self._answer)
+        links.serve(AskCensus, self._report_usage)
 
     async def read_remote_usage(self, buckets: Sequence[str], deadline: float) -> dict[str, Usage | None]:
         """Returns the usage to add to the local count, for each bucket that is not fully stored here.
 
         The value is None if no region that stores the bucket answers. Raises whatever `MetaClient` raises.
         """
-        wanted = await self._buckets_by_region(buckets)
-        local = await self._count({name for names in wanted.values() for name in names}, deadline)
+        wanted = await self._group_by_source_region(buckets)
+        local = await self._read_local_usage({name for names in wanted.values() for name in names}, deadline)
         by_bucket: dict[str, list[Usage]] = {name: [] for name in local}
         call_deadline = min(deadline, self._clock.monotonic() + COUNT_SECONDS)
 
-        async def ask(region: Region) -> None:
+        async def query_region(region: Region) -> None:
             with suppress(DwError):
                 for first in range(0, len(wanted[region]), BUCKETS_MAX):
                     names = tuple(wanted[region][first : first + BUCKETS_MAX])
@@ -69,7 +69,7 @@ class RemoteUsage:
                     for report in (await self._links.ask(region, request, deadline=call_deadline)).buckets:
                         by_bucket.get(report.bucket, []).append(report)
 
-        await for_each_concurrent(wanted, ask, at_once=len(wanted))
+        await for_each_concurrent(wanted, query_region, at_once=len(wanted))
         for name, reports in by_bucket.items():
             if reports and self._is_served(name):  # what was written here may not have gone there yet
                 reports.append(local[name])
@@ -80,14 +80,14 @@ class RemoteUsage:
         federation, soon = self._meta.view.federation(), min(deadline, self._clock.monotonic() + COUNT_SECONDS)
         ask = AskCensus(buckets=(bucket,), identities=(self._meta.view.shared_bucket_id(bucket),))
         is_local = federation is not None and federation.own.number == region.number
-        answer = await (self._answer(region, ask) if is_local else self._links.ask(region, ask, deadline=soon))
+        answer = await (self._report_usage(region, ask) if is_local else self._links.ask(region, ask, deadline=soon))
         return any(report.objects or report.bytes for report in answer.buckets)
 
     def _is_served(self, bucket: str) -> bool:
         settings, federation = readable_replication(self._meta.view, bucket), self._meta.view.federation()
         return settings is not None and federation is not None and settings.holds(federation.own)
 
-    async def _buckets_by_region(self, buckets: Sequence[str]) -> dict[Region, list[str]]:
+    async def _group_by_source_region(self, buckets: Sequence[str]) -> dict[Region, list[str]]:
         view, federation = self._meta.view, self._meta.view.federation()
         wanted: dict[Region, list[str]] = {}
         for name in buckets:
@@ -99,7 +99,7 @@ class RemoteUsage:
             await asyncio.sleep(0)
         return wanted
 
-    async def _answer(self, asking: Region, ask: AskCensus) -> CensusAnswer:
+    async def _report_usage(self, asking: Region, ask: AskCensus) -> CensusAnswer:
         if asking.witness:
             raise PermissionDenied("federation.witness", "a witness cannot read or change objects")
         if not len(ask.buckets) == len(ask.identities) <= BUCKETS_MAX:
@@ -108,9 +108,11 @@ class RemoteUsage:
             )
         named = zip(ask.buckets, ask.identities, strict=True)
         names = {name for name, identity in named if identity and self._meta.view.shared_bucket_id(name) == identity}
-        return CensusAnswer(buckets=tuple((await self._count(names, self._clock.monotonic() + LOCAL_SECONDS)).values()))
+        return CensusAnswer(
+            buckets=tuple((await self._read_local_usage(names, self._clock.monotonic() + LOCAL_SECONDS)).values())
+        )
 
-    async def _count(self, buckets: Collection[str], deadline: float) -> dict[str, Usage]:
+    async def _read_local_usage(self, buckets: Collection[str], deadline: float) -> dict[str, Usage]:
         sums = {name: Usage(bucket=name, objects=0, bytes=0, uploads=0) for name in buckets}
         async for row in usage(self._meta, buckets, deadline=deadline):
             total = sums[row.bucket]

@@ -1,13 +1,14 @@
-"""Ensures that a conflict record's tombstone arrives after its replacement, the write that keeps its content.
+"""Ensures that a region deletes a conflict record only after it has received the record's replacement.
 
-A receiver that lacks the replacement answers WANTED, so the tombstone stays in the sender's retry queue. It does so
-even without the record, because it may still create one, and it forwards the tombstone. Only the sender can end the
-wait.
+The replacement is the write that preserves the record's content. A receiver that lacks it answers WANTED to the
+record's tombstone, which therefore stays in the sender's retry queue. The receiver does so even if it has no such
+record, because it may still create the record, and because it forwards tombstones. Only the sender can end the wait.
 
-A version vector may cover a replacement that no client has seen, because it lost a conflict or was set aside. So an
-overwrite counts only once the sender confirms that no conflict record of the replacement is pending.
+A version vector may cover a replacement that no client has seen, because the replacement lost a conflict or was set
+aside. So an overwrite stands in for the replacement only once the sender confirms that no conflict record of the
+replacement is pending.
 
-The record and its replacement may be in different shards, so neither check is part of a command.
+The record and its replacement may be in different shards, so these checks cannot be part of a shard command.
 """
 
 from __future__ import annotations
@@ -85,7 +86,10 @@ async def prepare_tombstone(
 async def _find_unsent_overwrites(
     meta: MetaClient, bucket: str, tombstone: Offered, region: RegionId, deadline: float
 ) -> list[SharedEntry]:
-    """Returns the records of writes that took the replacement's place and then lost, if the region lacks them."""
+    """Returns the conflict records of writes that overwrote the replacement and then lost a conflict.
+
+    Only records that `region` has not acknowledged are returned.
+    """
     if (replacement := tombstone.register.replacement) is None:
         return []
     key, dot = tombstone.slot.key + replacement.suffix, replacement.dot
@@ -95,20 +99,23 @@ async def _find_unsent_overwrites(
         slot for slot in unsent if slot.name > conflict_version_id(dot)
     )  # only later ones, so no wait is circular
     answer = await meta.read_key(bucket, key, FindEntries(bucket=bucket, slots=slots), deadline=deadline)
-    return [entry for entry in answer.entries if _includes(entry.register, dot)]
+    return [entry for entry in answer.entries if _is_or_supersedes(entry.register, dot)]
 
 
 async def _find_replacement(meta: MetaClient, bucket: str, tombstone: Offered, deadline: float) -> list[SharedEntry]:
-    """Returns the replacement, as a version or as a conflict record, and what may have taken its place."""
+    """Returns the local entries that hold the tombstone's replacement, or a write that supersedes it.
+
+    The replacement may be stored as a version or as a conflict record.
+    """
     if (replacement := tombstone.register.replacement) is None:
         return []
     key, dot = tombstone.slot.key + replacement.suffix, replacement.dot
     slots = tuple(Slot(key=key, name=name) for name in (NULL_VERSION, dot, conflict_version_id(dot)))
     answer = await meta.read_key(bucket, key, FindEntries(bucket=bucket, slots=slots), deadline=deadline)
-    return [entry for entry in answer.entries if _includes(entry.register, dot)]
+    return [entry for entry in answer.entries if _is_or_supersedes(entry.register, dot)]
 
 
-def _includes(register: Register, dot: Stamp) -> bool:
+def _is_or_supersedes(register: Register, dot: Stamp) -> bool:
     """Returns whether the register is, or supersedes, the write `dot`.
 
     A resolution that restores another version only sets the write aside, so the write's own record must arrive.

@@ -3,7 +3,7 @@
     schedule   rule; rule; ...
     rule       [DAYS] [HH:MM-HH:MM] RATE      Mon-Fri 08:00-18:00 50MB/s; Sat,Sun unlimited; 200MB/s
 
-Hours that pass midnight belong to the day on which they begin.
+A time range that crosses midnight belongs to the day on which it begins.
 """
 
 from __future__ import annotations

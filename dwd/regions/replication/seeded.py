@@ -1,4 +1,6 @@
-"""Detects when a newly added region has all of a bucket's existing objects. Until then, it reads through.
+"""Detects when a newly added region has received all of a bucket's existing objects, which is called seeding.
+
+Until then, the region serves reads of missing objects from other regions.
 
 Each bucket is tracked separately. The job in `dwd.regions.failover.seed_job` waits for all buckets before a new region
 accepts clients.
@@ -55,7 +57,10 @@ class AskSeeded(Ask[SeededAnswer]):
 
 
 class SeedWatch:
-    """Implements `Worker`, on the control leader. Any node answers `AskSeeded`."""
+    """A `Worker` on the control leader that marks each bucket as seeded once its initial copy has arrived.
+
+    Any node answers `AskSeeded`.
+    """
 
     name = "geo.seeded"
     idle_seconds = LOOK_SECONDS
@@ -64,7 +69,7 @@ class SeedWatch:
         self._meta, self._links, self._clock = meta, links, clock
         self._marks: dict[AskSeeded, dict[RegionId, int]] = {}
         self._control, self._quiet_at = 0, -1
-        links.serve(AskSeeded, self._answer)
+        links.serve(AskSeeded, self._report_progress)
 
     def invalidate(self) -> None:
         """Makes the next run recheck all buckets."""
@@ -81,7 +86,7 @@ class SeedWatch:
             if settings is not None and (seeding := open_seeding(view, federation.own, settings, row.name)):
                 ask = AskSeeded(bucket=row.name, identity=view.shared_bucket_id(row.name), seeding=seeding, mark=0)
                 marks[ask] = self._marks.get(ask, {})
-                if await self._has_ended(
+                if await self._is_seeding_done(
                     ask, settings.source_regions(federation, seeding=True), marks[ask], unreachable
                 ):
                     await self._meta.set_bucket_document(
@@ -91,10 +96,13 @@ class SeedWatch:
         self._marks, self._quiet_at = marks, -1 if marks else control
         return Progress.IDLE
 
-    async def _has_ended(
+    async def _is_seeding_done(
         self, ask: AskSeeded, sources: tuple[Region, ...], marks: dict[RegionId, int], unreachable: set[RegionId]
     ) -> bool:
-        """Returns whether seeding is done. A silent region blocks that only if no other has the whole bucket."""
+        """Asks the source regions, and returns whether they have sent all of the bucket's existing objects.
+
+        A region that does not answer is ignored if another region that answers has the whole bucket.
+        """
         answers: list[SeededAnswer] = []
         for region in (source for source in sources if source.number not in unreachable):
             try:
@@ -109,7 +117,7 @@ class SeedWatch:
         complete = [reply for reply in answers if reply.whole]
         return all(reply.sent for reply in complete or answers) and bool(complete or len(answers) == len(sources))
 
-    async def _answer(self, asking: Region, ask: AskSeeded) -> SeededAnswer:
+    async def _report_progress(self, asking: Region, ask: AskSeeded) -> SeededAnswer:
         meta, view, deadline = self._meta, self._meta.view, self._new_deadline()
         row, federation = require_shared_bucket(view, asking, ask.bucket, ask.identity), view.federation()
         settings = view.replication(row.name)

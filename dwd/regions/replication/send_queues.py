@@ -31,14 +31,17 @@ from dwd.runtime.concurrency import first_error, for_each_concurrent
 RELAY_MS = 3_000
 """The delay before forwarding data from another region, because its origin is sending it too."""
 DEFERRED_MS_MIN, DEFERRED_MS_MAX = 250, 60_000
-"""A change that was deferred waits half its age, within these bounds."""
+"""The bounds on the retry delay of a deferred change. Between them, the delay is half the change's age."""
 PARKED_MS = 600_000
-"""Dead letters are tried again this often: a lock may have ended, or a quota grown."""
+"""The retry interval for rejected changes. An object lock may have expired, or a quota may have been raised."""
 KEY_REFUSALS = ("objects.no_such_named_key", "objects.named_key_disabled")
 """The errors after which a recent change is retried sooner, because the encryption key may still be replicating."""
 SMALL_AT_ONCE = 32
 LARGE_AT_ONCE = 2
-"""The concurrent objects per batch. A turn runs one batch for each block that fits in the window."""
+"""The number of objects of a batch that are sent concurrently.
+
+One batch runs for each block that fits in the send window.
+"""
 SMALL_BATCHES_MAX = 4
 PAGES_AT_ONCE = 3
 REFILL_SECONDS, REFILL_EMPTY_SECONDS = 0.1, 0.5
@@ -46,7 +49,7 @@ REFILL_SECONDS, REFILL_EMPTY_SECONDS = 0.1, 0.5
 
 
 class SendQueue(Enum):
-    """A queue of changes that never waits for the others."""
+    """One of the three queues of changes to replicate. Each is sent independently of the other two."""
 
     FEED = "feed"
     SMALL = "small"
@@ -114,7 +117,7 @@ async def _offer_page(replicator: ObjectReplicator, cursor: Stamp, page: FeedAns
 
 
 async def send_queued(replicator: ObjectReplicator, group: GroupId, *, large: bool) -> None:
-    """Sends the entries that have been due longest. Raises as `ObjectReplicator` and `MetaClient` do."""
+    """Sends the entries of the retry queue, most overdue first. Raises as `ObjectReplicator` and `MetaClient` do."""
     meta, clock = replicator.context.meta, replicator.context.clock
     bucket, region = replicator.row.name, replicator.region.number
     batch_size = LARGE_AT_ONCE if large else OFFERED_MAX

@@ -28,7 +28,10 @@ from dwd.base.units import MIB
 BYTES_MIN = 2 * PACKED_BLOCK_BYTES_MAX
 BYTES_MAX = 128 * MIB
 REQUESTS_MAX = 96
-"""A remote node accepts 256 concurrent calls from this node. The rest are for small changes and revocations."""
+"""The maximum number of requests in the window.
+
+A remote node accepts 256 concurrent calls from this node. The remaining calls are for small changes and revocations.
+"""
 GAIN = 3
 """The window as a multiple of the bandwidth-delay product.
 
@@ -40,11 +43,11 @@ BLOCK_TIME_GAIN = 2
 SLOW_BLOCK_SECONDS = 10.0
 """A block that takes longer shows a slow line, where more blocks would only queue."""
 TIMED_BYTES_MIN = 2 * MIB
-"""A smaller request does not show how long a block takes."""
+"""The minimum size of a request whose duration is used to estimate the transfer time of a block."""
 STORAGE_SECONDS = 0.1
 """The time that is allowed for reading a block here and writing it there. It adds to the delay."""
 RATE_SECONDS, ROUND_TRIP_SECONDS = 2.0, 10.0
-"""A worse sample replaces an estimate that is older than this."""
+"""The lifetimes of the rate and round-trip estimates. After that, even a worse sample replaces the estimate."""
 DELAY_SECONDS_MAX = 2.0
 """The cap on round-trip samples. Longer times come from queuing.
 
@@ -111,10 +114,10 @@ class SendWindow:
         self._admit_waiters()
 
     def record_delivery(self, reservation: Reservation) -> None:
-        """Samples the bandwidth: all that was acknowledged while this request was in flight.
+        """Updates the bandwidth estimate from all bytes that were acknowledged while this request was in flight.
 
-        Those bytes count for at least their mean time in flight. A large block that ends during a small request would
-        otherwise make a slow line look fast.
+        The bytes are divided by the request's duration, or by their own mean time in flight if that is longer.
+        Otherwise a large block that completes during a small request would make a slow link look fast.
         """
         seconds = _now() - reservation.admitted_at
         self._acknowledged_bytes += reservation.size
@@ -128,7 +131,7 @@ class SendWindow:
             self._record_block_time(seconds, max(self.used, reservation.used_at_admission))
 
     def record_round_trip(self, seconds: float) -> None:
-        """Samples the delay, from a request without object data."""
+        """Updates the delay estimate with the duration of a request that carried no object data."""
         self._reset_if_idle()
         seconds = min(seconds, DELAY_SECONDS_MAX)
         if seconds <= self._round_trip or _now() > self._round_trip_expires:

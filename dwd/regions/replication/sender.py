@@ -58,7 +58,10 @@ TURN_SECONDS = 30.0
 CONTENDED_TURN_SECONDS = {SendQueue.FEED: 0.0, SendQueue.SMALL: 1.0, SendQueue.LARGE: 5.0}
 """How long a turn may start new work. The shorter times apply while other buckets are waiting."""
 PAUSED_SECONDS = 2.0
-"""If `work` is not called for this long, turns start no new work. After a pause, they send no more blocks."""
+"""If `work` is not called for this long, running send tasks start no new work.
+
+If an operator has paused the worker, they also stop sending blocks.
+"""
 TURNS_MAX = 4
 """The maximum number of buckets sent concurrently, per region and queue."""
 BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 0.1, 5.0
@@ -167,7 +170,7 @@ class Sender:
             lease.release()
 
     def route_errors(self) -> dict[Route, DwError]:
-        """Returns the routes whose last turn failed."""
+        """Returns the error of each route whose last attempt to send failed."""
         return {route: turns.error for route, turns in self._turns.items() if turns.error is not None}
 
     async def work(self) -> Progress:
@@ -179,17 +182,17 @@ class Sender:
             return Progress.IDLE
         # Do this before reading the shards, or a turn that ends meanwhile would restart from its old cursor.
         self._running = {route: task for route, task in self._running.items() if not task.done()}
-        self._shares = {group: await self._read(group) for group in led}
-        await self._read_control()
+        self._shares = {group: await self._read_shard_state(group) for group in led}
+        await self._load_desired_config()
         changed = await self._reconcile_shards()
         waiting = dict(self._pending_routes())
         self._turns = {route: self._turns.get(route, _RouteState()) for route in waiting}
-        if federation.own.state not in HALTED and not await self._awaits_rpo_count():
-            self._begin_turns(federation, waiting)
+        if federation.own.state not in HALTED and not await self._must_wait_for_rpo_count():
+            self._start_send_tasks(federation, waiting)
         self._idle_state = (led, 0.0 if changed or waiting else self._clock.monotonic() + QUIET_SECONDS)
         return Progress.BUSY if changed else Progress.IDLE
 
-    async def _awaits_rpo_count(self) -> bool:
+    async def _must_wait_for_rpo_count(self) -> bool:
         if (fence := awaited_count(self._meta.view)) is None:
             return False
         if self._fence[0] != fence.name:
@@ -198,13 +201,13 @@ class Sender:
             await self._meta.control(SetSetting(name=SENT_UNCOUNTED, value=fence.name), deadline=self._new_deadline())
         return True
 
-    async def _read(self, group: GroupId) -> tuple[LogIndex, dict[str, Share]]:
+    async def _read_shard_state(self, group: GroupId) -> tuple[LogIndex, dict[str, Share]]:
         position, cached = self._meta.position(group), self._shares.get(group)
         if cached is not None and cached[0] == position:
             return cached
         return position, await shard_config.shares_of(self._meta, group, deadline=self._new_deadline())
 
-    async def _read_control(self) -> None:
+    async def _load_desired_config(self) -> None:
         view, federation = self._meta.view, self._meta.view.federation()
         if not self._wanted_stale or federation is None:
             return
@@ -235,7 +238,7 @@ class Sender:
             wanted = self._wanted.get(group, {})
             for bucket in sorted({*shares, *wanted}):
                 if shard_config.next_step(shares.get(bucket), wanted.get(bucket), now) is not None:
-                    with suppress(VersionRefused):  # `_read_control` has named the bucket; the others go on
+                    with suppress(VersionRefused):  # `_load_desired_config` has named the bucket; the others go on
                         changed = await self._reconcile_bucket(group, bucket, shares.get(bucket)) or changed
         return changed
 
@@ -270,8 +273,8 @@ class Sender:
                         if due is not None:
                             yield Route(group, bucket, feed.region, lane), (feed, due)
 
-    def _begin_turns(self, federation: Federation, waiting: dict[Route, tuple[Feed, int]]) -> None:
-        """Starts a turn for each due route, least recently served first."""
+    def _start_send_tasks(self, federation: Federation, waiting: dict[Route, tuple[Feed, int]]) -> None:
+        """Starts a task that sends for one time slice on each route that is due, least recently served first."""
         regions = {region.number: region for region in federation.peers() if region.state not in HALTED}
         busy = Counter((route.region, route.lane) for route in self._running)
         now, now_unix_ms = self._clock.monotonic(), self._clock.unix_ms()
@@ -289,9 +292,13 @@ class Sender:
             replicator = self.replicator(regions[route.region], row)
             if replicator.identity == share.identity:
                 busy[route.region, route.lane] += 1
-                self._running[route] = self._tasks.spawn(self._run_turn(route, replicator, feed, turns), name=self.name)
+                self._running[route] = self._tasks.spawn(
+                    self._send_time_slice(route, replicator, feed, turns), name=self.name
+                )
 
-    async def _run_turn(self, route: Route, replicator: ObjectReplicator, feed: Feed, turns: _RouteState) -> None:
+    async def _send_time_slice(
+        self, route: Route, replicator: ObjectReplicator, feed: Feed, turns: _RouteState
+    ) -> None:
         began = self._clock.monotonic()
         replicator = replace(replicator, has_time=partial(self._has_time, route, replicator.row, turns, began))
         try:
@@ -314,7 +321,10 @@ class Sender:
                 self._wake()
 
     def _has_time(self, route: Route, row: BucketRow, turns: _RouteState, began: float) -> bool:
-        """Returns whether a turn may start more work. A turn after a failure is short, to clear the error soon."""
+        """Returns whether the route's time slice allows more work.
+
+        After a failure the slice is kept short, so that a success clears the route's error soon.
+        """
         if turns.failures or route not in self._turns or self._meta.view.bucket(route.bucket) != row:
             return False
         seconds = CONTENDED_TURN_SECONDS[route.lane] if (route.region, route.lane) in self._contended else TURN_SECONDS

@@ -65,7 +65,10 @@ def find_drop_job(view: ControlView, bucket: str) -> JobRow | None:
 
 
 def desired_replication(view: ControlView, federation: Federation, row: BucketRow) -> ShareBucket:
-    """Returns the bucket's desired replication, from the control group. A bucket without an identity has no peers."""
+    """Returns the shard command that sets up the bucket's replication as the control group specifies.
+
+    A bucket that has no cross-region ID is replicated to no region.
+    """
     identity, settings = view.shared_bucket_id(row.name), view.replication(row.name)
     peers = settings.peers(federation) if identity else ()
     others_seed = federation.own.name not in settings.sources or any(
@@ -107,7 +110,7 @@ def next_step(share: Share | None, wanted: ShareBucket | None, now_unix_ms: int)
 
 
 async def shares_of(meta: MetaClient, group: GroupId, *, bucket: str = "", deadline: float) -> dict[str, Share]:
-    """Returns the replicated buckets of a shard by name: all of them, or only `bucket`."""
+    """Reads a shard's replication state for every bucket, or only for `bucket`. The result is keyed by bucket name."""
     shares: dict[str, Share] = {}
     query = ListShares(bucket=bucket)
     while True:

@@ -20,7 +20,10 @@ from dwd.regions.replication.messages import OfferPiece
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
 
 WAIT_SECONDS = 300.0
-"""An earlier block may need minutes on a slow line. If it fails, the sender cancels the later ones."""
+"""How long a block waits for earlier blocks, which may need minutes on a slow link.
+
+If an earlier block fails, the sender cancels the later blocks.
+"""
 POLL_SECONDS_PER_BLOCK, POLL_SECONDS_MAX = 0.01, 1.0
 
 
@@ -74,7 +77,7 @@ class StagingOrder:
                     await wakeup.wait()
 
     def wake_next(self, offer: OfferPiece) -> None:
-        """Wakes the block after this staged one, if it waits on this node."""
+        """Wakes the task for the block that follows the one just staged, if that task is waiting on this node."""
         end = offer.within + (offer.piece.plain or offer.piece.length)
         if wakeup := self._wakeups.get((_make_query(offer), end)):
             wakeup.set()

@@ -30,7 +30,10 @@ _WAITED = counter(
 
 
 class Throttle:
-    """One node's rate limiter. The memory budget bounds its waiters, and the minimum rate bounds their wait."""
+    """One node's rate limiter for replication.
+
+    The memory budget limits how many requests can wait, and the minimum allowed rate limits how long they wait.
+    """
 
     def __init__(self, *, meta: MetaClient, lag: LagWatch, clock: Clock) -> None:
         self._meta, self._lag, self._clock = meta, lag, clock
@@ -53,7 +56,7 @@ class Throttle:
         return led / len(sending) if led else 1 / (len(sending) + 1)
 
     async def admit(self, region: RegionId, size: int) -> None:
-        """Waits until `size` bytes may be sent. Small requests overtake all large ones except the first."""
+        """Waits until `size` bytes may be sent. A small request waits behind at most one large request."""
         if not size or not self.limit(region):
             return
         async with self._bulk_locks[region] if size > INLINE_BYTES_MAX else nullcontext(), self._locks[region]:

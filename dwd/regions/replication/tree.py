@@ -73,7 +73,7 @@ class TellSightings(Ask[SightingsAnswer]):
 
 @frozen
 class SendAgain(Ask[Acknowledgement]):
-    """Asks a region to queue these slots for the caller."""
+    """Asks a region to send these versions to the caller again."""
 
     bulk: ClassVar[bool] = True
     bucket: str
@@ -93,14 +93,14 @@ class Trees:
 
     def serve(self, links: Links) -> None:
         """Registers the handlers for requests from other regions."""
-        links.serve(CompareRoot, self._root)
+        links.serve(CompareRoot, self._report_root)
         links.serve(TellLeaves, self._report_leaves)
         links.serve(TellSightings, self.list_entries)
         links.serve(SendAgain, self.send_again)
 
     async def nodes(self, bucket: str, identity: int, branches: tuple[int, ...] = ()) -> tuple[TreeNode, ...]:
         """Returns the leaves of the given branches, or all branch nodes if none is given."""
-        self._check(bucket, identity, fits=len(branches) <= FANOUT)
+        self._validate_request(bucket, identity, fits=len(branches) <= FANOUT)
         query, deadline = SumTree(bucket=bucket, identity=identity, branches=branches), self._new_deadline()
         total: tuple[TreeNode, ...] = ()
         for group in self._meta.holders(bucket):
@@ -110,7 +110,7 @@ class Trees:
 
     async def list_entries(self, other: Region, ask: TellSightings) -> SightingsAnswer:
         """Returns the next page of entries in the requested leaves, merged from all shards."""
-        self._check(ask.bucket, ask.identity, fits=len(ask.leaves) <= LEAVES)
+        self._validate_request(ask.bucket, ask.identity, fits=len(ask.leaves) <= LEAVES)
         require_holders(self._meta.view, ask.bucket, other)
         query = SurveyLeaves(bucket=ask.bucket, region=other.number, leaves=ask.leaves, after=ask.after)
         page, deadline = SightingsAnswer(sightings=(), more=False), self._new_deadline()
@@ -131,8 +131,11 @@ class Trees:
             ask, more = replace(ask, after=page.sightings[-1].slot), page.more
 
     async def send_again(self, other: Region, ask: SendAgain) -> Acknowledgement:
-        """Queues the slots for sending. They are never forced, so what was deleted long ago does not come back."""
-        self._check(ask.bucket, ask.identity, fits=len(ask.slots) <= STEP_ROWS)
+        """Queues the requested versions to be sent to `other` again.
+
+        They are never marked as forced, so the receiver can still reject versions that it deleted long ago.
+        """
+        self._validate_request(ask.bucket, ask.identity, fits=len(ask.slots) <= STEP_ROWS)
         require_holders(self._meta.view, ask.bucket, other)
         entries = await find_entries(self._meta, ask.bucket, ask.slots, deadline=self._new_deadline())
         now, revived = self._clock.unix_ms(), self._meta.view.bucket_undeleted_at(ask.bucket, ask.identity)
@@ -143,7 +146,7 @@ class Trees:
         await queue_retries(self._meta, ask.bucket, other.number, retries, deadline=self._new_deadline())
         return TAKEN
 
-    async def _root(self, other: Region, ask: CompareRoot) -> RootAnswer:
+    async def _report_root(self, other: Region, ask: CompareRoot) -> RootAnswer:
         require_holders(self._meta.view, ask.bucket, other)
         branches = await self.nodes(ask.bucket, ask.identity)
         root = root_of(branches)
@@ -153,7 +156,7 @@ class Trees:
         require_holders(self._meta.view, ask.bucket, other)
         return TreeAnswer(nodes=await self.nodes(ask.bucket, ask.identity, ask.branches))
 
-    def _check(self, bucket: str, identity: int, *, fits: bool) -> None:
+    def _validate_request(self, bucket: str, identity: int, *, fits: bool) -> None:
         if not fits:
             raise InvalidArgument("geo.malformed", "the comparison request is too large")
         if not identity or self._meta.view.shared_bucket_id(bucket) != identity:

@@ -39,11 +39,12 @@ class UploadLister:
 
     def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
         self._meta, self._links, self._clock = meta, links, clock
-        links.serve(AskUploads, self._answer)
+        links.serve(AskUploads, self._list_local_uploads)
 
     async def page(
         self, federation: Federation, query: ListUploads, *, deadline: float
     ) -> tuple[UploadsAnswer, tuple[str, ...]]:
+        """Returns one page of uploads merged from all regions, and the names of the regions that did not answer."""
         pages = [await self._meta.list_uploads(query, deadline=deadline)]
         settings = readable_replication(self._meta.view, query.bucket)
         if settings is None or not settings.holds(federation.own):
@@ -51,14 +52,14 @@ class UploadLister:
         call_deadline = min(deadline, self._clock.monotonic() + LIST_SECONDS)
         missing: list[str] = []
 
-        async def ask(region: Region) -> None:
+        async def query_region(region: Region) -> None:
             try:
                 pages.append(await self._fetch_page(federation, region, query, call_deadline))
             except DwError:
                 missing.append(region.name)
 
         homes = [peer for peer in federation.peers() if settings.holds(peer) and can_continue_uploads(peer, federation)]
-        await for_each_concurrent(homes, ask, at_once=len(homes))
+        await for_each_concurrent(homes, query_region, at_once=len(homes))
         return _merge_pages(pages, query.limit), tuple(sorted(missing))
 
     async def _fetch_page(
@@ -73,7 +74,7 @@ class UploadLister:
                 return replace(page, uploads=uploads)
             query = replace(query, after_key=page.uploads[-1].key, after_upload=page.uploads[-1].upload)
 
-    async def _answer(self, asker: Region, ask: AskUploads) -> UploadsAnswer:
+    async def _list_local_uploads(self, asker: Region, ask: AskUploads) -> UploadsAnswer:
         view, bucket = self._meta.view, ask.query.bucket
         require_holders(view, bucket, asker)
         if not ask.identity or view.shared_bucket_id(bucket) != ask.identity:

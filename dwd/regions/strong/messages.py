@@ -42,7 +42,10 @@ class AskToEnact(Ask[VoterReply]):
 
 @frozen
 class AskNews(Ask[NewsPage]):
-    """Asks for a page of changed keys from all shards, after clearing those that the caller has applied (`shown`)."""
+    """Asks a region for a page of changed keys from all its shards.
+
+    `shown` lists the changes that the caller has applied. The region clears those first.
+    """
 
     query: ListNews
     shown: tuple[KeyNews, ...] = ()
@@ -57,7 +60,10 @@ class PactReadiness:
 
 @frozen
 class AskPactReadiness(Ask[PactReadiness]):
-    """Applies the federation config to a region's shards, then checks the strong config with epoch `era`, if given."""
+    """Asks a region to apply the encoded federation config, `charter`, to its shards.
+
+    If `era` is given, the region also reports whether it is ready to advance the strong-bucket config with that epoch.
+    """
 
     charter: bytes
     era: int = 0
@@ -74,7 +80,7 @@ class AskMemory(Ask[PactReadiness]):
 
 @frozen
 class AskToRecount(Ask[VoterReply]):
-    """Makes a region discard the votes that it is counting, since the calling voter may have forgotten its own."""
+    """Asks a region to discard the votes that it is counting, because the caller may have forgotten how it voted."""
 
     bucket: str
     era: int

@@ -32,7 +32,7 @@ DEFERRED_PAUSES = (0.05, 0.2, 0.5, 1.0, 2.0, 4.0)
 
 
 class PayloadTransfer:
-    """Sends drafts to other holders, and fetches the bytes of chosen ones."""
+    """Copies pending writes to the bucket's other regions, and fetches the data of writes that Paxos has chosen."""
 
     def __init__(self, *, meta: MetaClient, quorums: QuorumClient, links: Links, sender: Sender) -> None:
         self._meta, self._quorums, self._links, self._sender = meta, quorums, links, sender

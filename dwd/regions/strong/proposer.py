@@ -1,4 +1,6 @@
-"""Runs Paxos for one key at a time. Any node of any holder proposes: there is no leader, and no lease.
+"""Runs Paxos for one key at a time.
+
+Any node of any region that stores the bucket can propose. There is no leader and no lease.
 
 Invariant: every value that is returned was chosen, and includes all that were chosen before the call began.
 """

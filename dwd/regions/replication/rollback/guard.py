@@ -31,8 +31,8 @@ class GuardedLinks:
         return await self.links.ask(region, request, deadline=deadline)
 
     def serve(self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
-        async def answer(asker: Region, request: R) -> object:
+        async def check_and_handle(asker: Region, request: R) -> object:
             await self.require(asker, deadline=self.clock.monotonic() + LOCAL_SECONDS)
             return await handler(asker, request)
 
-        self.links.serve(kind, answer)
+        self.links.serve(kind, check_and_handle)

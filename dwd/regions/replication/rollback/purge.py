@@ -1,4 +1,4 @@
-"""Removes versions from stale disks that a peer had received and has since deleted.
+"""After this region restarts on stale disks, removes the versions that a peer had received and has since deleted.
 
 Invariants:
 * a version is removed only if it had reached the peer, and the peer stores the whole bucket;
@@ -70,8 +70,8 @@ class Purge:
         if not (settings.holds(self.own) and settings.holds_all(self.peer)):
             return
         try:
-            await self._ask(())
-            await self._compare()
+            await self._fetch_peer_states(())
+            await self._compare_and_purge()
         except Conflict as error:
             if error.code == BUCKET_GONE:  # only this peer's word counts: another may have deleted it while empty
                 async for page in Trees(self.meta, self.clock).pages(self.peer, name, self.identity):
@@ -85,7 +85,7 @@ class Purge:
         The withdrawn objects become conflict records.
         """
         name, trees = self.row.name, Trees(self.meta, self.clock)
-        if await self._is_founded(pact):
+        if await self._has_initial_data(pact):
             return
         await trees.nodes(name, self.identity)  # raises until every version has its entry
         async for page in trees.pages(self.peer, name, self.identity):
@@ -101,14 +101,15 @@ class Purge:
                     await self.meta.control(event, deadline=self._new_deadline())
                 await self._withdraw(copies)
 
-    async def _is_founded(self, pact: Pact) -> bool:
+    async def _has_initial_data(self, pact: Pact) -> bool:
         query = GetPactMarks(bucket=pact.bucket, era=pact.era)
         return (await self.meta.read_key(pact.bucket, "", query, deadline=self._new_deadline())).founded > 0
 
     def _with_voter(self, pact: Pact) -> Purge:
-        """Returns a purge that consults a voter, since a peer that joined the strong bucket later may lack objects.
+        """Returns a copy of this purge whose peer is one of the strong bucket's voting regions.
 
-        If all voters are fenced, the peer is used anyway, and what it lacks becomes a conflict record.
+        A peer that joined the bucket later may lack objects. If all voters are fenced, the current peer is used anyway,
+        and each object that it lacks becomes a conflict record.
         """
         federation = self.meta.view.federation()
         voters = [peer for peer in (federation.peers() if federation else ()) if peer.number in pact.holders]
@@ -140,7 +141,7 @@ class Purge:
         try:
             unsent = [
                 entry
-                for entry, remote in await self._ask(unsent)
+                for entry, remote in await self._fetch_peer_states(unsent)
                 if not covers((remote.dot, *remote.vector), entry.dot)
             ]
         except Conflict as error:
@@ -160,7 +161,7 @@ class Purge:
         for group, command in build_drop_commands(self.meta.view, self.row.name, copies).items():
             await self.meta.shard(group, command, deadline=self._new_deadline())
 
-    async def _compare(self) -> None:
+    async def _compare_and_purge(self) -> None:
         comparison = Comparison(
             trees=Trees(self.meta, self.clock),
             links=self.links,
@@ -178,7 +179,7 @@ class Purge:
         A later write by the peer is merged as usual, unless it may follow a deletion whose tombstone was collected.
         """
         if delivered := [entry for entry in unmatched if self._was_delivered(entry)]:
-            pairs = list(await self._ask(delivered))
+            pairs = list(await self._fetch_peer_states(delivered))
             await self._delete([entry for entry, held in pairs if self._was_deleted(entry, held)])
             overruled = {
                 entry: held.dot for entry, held in pairs if held.has_overruled(entry) and not self._predates_peer(entry)
@@ -199,12 +200,12 @@ class Purge:
         records = [replace(entry, slot=replace(entry.slot, name=conflict_version_id(entry.dot))) for entry in unchanged]
         closed = [
             replace(local[entry.slot], slot=record.slot)
-            for entry, (record, held) in zip(unchanged, await self._ask(records), strict=True)
+            for entry, (record, held) in zip(unchanged, await self._fetch_peer_states(records), strict=True)
             if self._was_deleted(record if held.dot else replace(record, dot=overruled[entry]), held)
         ]
         await for_each_concurrent(closed, self._write_tombstone, at_once=min(len(closed), MERGES_AT_ONCE))
 
-    async def _ask(self, doubted: Sequence[Sighting]) -> Iterator[tuple[Sighting, Held]]:
+    async def _fetch_peer_states(self, doubted: Sequence[Sighting]) -> Iterator[tuple[Sighting, Held]]:
         ask = AskAboutCopies(bucket=self.row.name, identity=self.identity, slots=tuple(entry.slot for entry in doubted))
         return (await self.links.ask(self.peer, ask, deadline=self.clock.monotonic() + ASK_SECONDS)).pair_with(doubted)
 
@@ -230,7 +231,7 @@ class Purge:
     async def _delete(self, gone: Sequence[Sighting]) -> None:
         if pact := self.meta.view.strong_config(self.row.name):
             # An initialized replica learns all deletions from votes. Other regions fail here until they are finalized.
-            if self.meta.version(CONTROL_GROUP) >= DROP_COPIES_VERSION or not await self._is_founded(pact):
+            if self.meta.version(CONTROL_GROUP) >= DROP_COPIES_VERSION or not await self._has_initial_data(pact):
                 await self._withdraw(Copy(slot=entry.slot, changed=entry.changed, withdrawn=True) for entry in gone)
                 _PURGED.add(len(gone))
             return

@@ -40,7 +40,10 @@ RETRY_SECONDS = 0.2
 CONFIRM_SECONDS = 1.0
 UPTIMES_MAX = 32
 UNNOTED_MS_MAX = 15_000
-"""The longest uptime that can be unrecorded at a stop. A region records its uptime within 10 s of a change."""
+"""The most running time that can still be unrecorded when a region stops.
+
+A region records that it is running within 10 s of a change.
+"""
 
 _log = structlog.get_logger("dwd.geo")
 
@@ -62,10 +65,10 @@ class Watermark:
     delivered: Stamp = Stamp(0)
 
     def covers(self, changed: Stamp) -> bool:
-        """Returns whether the peer had acknowledged a change that was made at this position.
+        """Returns whether this watermark proves that the peer had acknowledged the change with timestamp `changed`.
 
-        Positions follow other regions' timestamps, so they can be ahead of the clock. No other copy of this region
-        starts within that skew.
+        Change timestamps follow those of other regions, so they can be ahead of the local clock. No other copy of this
+        region starts within that skew.
         """
         unix_ms = stamp_ms(changed)
         in_uptime = any(span.from_unix_ms <= unix_ms <= span.until_unix_ms + SKEW_MS_MAX for span in self.uptimes)
@@ -108,7 +111,10 @@ class TellWatermark(Ask[WatermarkAnswer]):
 
 @frozen
 class Behind:
-    """Records that this region must catch up with a peer. Once `purged`, it stores nothing that the peer deleted."""
+    """Records that this region must catch up with a peer.
+
+    `purged` is set once this region has removed every version that the peer had deleted.
+    """
 
     purged: bool = False
 
@@ -127,18 +133,22 @@ class Watermarks:
         self._noted_stop_unix_ms: int | None = None
         self._found_stale = False
         self._started_alone = False
-        links.serve(TellWatermark, self._answer)
+        links.serve(TellWatermark, self._handle_watermark)
 
     def peers_ahead(self) -> dict[Region, Behind]:
         """Returns the peers that this region has to catch up with, according to the local control state."""
         by_cluster = {record.name: record.value for record in self._behind.read_local(self._meta.view)}
-        return {peer: by_cluster[peer.cluster] for peer in self._federation().peers() if peer.cluster in by_cluster}
+        return {
+            peer: by_cluster[peer.cluster] for peer in self._require_federation().peers() if peer.cluster in by_cluster
+        }
 
     def removed_while_behind(self) -> dict[Region, Behind]:
         """Returns the peers that were removed before this region had caught up with them."""
         members = {peer.cluster for peer in self.peers_ahead()}
         states = {row.name: row.value for row in self._behind.read_local(self._meta.view) if row.name not in members}
-        return {peer: states[peer.cluster] for peer in self._federation().charter.regions if peer.cluster in states}
+        return {
+            peer: states[peer.cluster] for peer in self._require_federation().charter.regions if peer.cluster in states
+        }
 
     async def require_purged(self, peer: Region, *, deadline: float) -> None:
         """Raises Unavailable geo.old_disks while this region may hold what others have deleted."""
@@ -165,16 +175,22 @@ class Watermarks:
         self._raise_if_behind(lambda _: True)
 
     def why_unconfirmed(self) -> str:
-        """Returns a reason if no peer has answered since startup and not all are fenced, or else an empty string."""
+        """Returns a warning that this region's disks may be stale, or an empty string.
+
+        The warning applies if no peer has answered since startup, unless all peers are fenced.
+        """
         if not (self._started_alone and self._is_unconfirmed()):
             return ""
         return (
-            f"the disks of region {self._federation().own.name} are unconfirmed and may be outdated: no other "
+            f"the disks of region {self._require_federation().own.name} are unconfirmed and may be outdated: no other "
             "region that stores objects has responded since this node started"
         )
 
     async def check_at_start(self, done: asyncio.Event) -> None:
-        """Waits for the control group, asks each peer once, and sets `done`. It keeps asking until one answers."""
+        """Checks at startup whether this region's disks are stale.
+
+        Waits for the control group, asks each peer once, and sets `done`. Then keeps asking until some peer answers.
+        """
         while not done.is_set():
             try:
                 await self._meta.refresh_view(deadline=self._new_deadline())
@@ -233,7 +249,7 @@ class Watermarks:
                 self._noted_stop_unix_ms = stopped_unix_ms
 
     async def note_uptime(self, peer: Region, *, step: int = 0) -> Watermark:
-        """Stores that the region has run since this node started, and raises the number by `step`."""
+        """Records that the region has run since this node started, and adds `step` to the watermark's counter."""
         uptime = Uptime(from_unix_ms=self._started_unix_ms, until_unix_ms=self._clock.unix_ms())
         stopped_unix_ms = self._meta.stopped_unix_ms()
 
@@ -244,9 +260,10 @@ class Watermarks:
         return await self._sent_watermarks.update(self._record_key(peer), change)
 
     async def note_purged(self, peer: Region, heard: Watermark) -> None:
-        """Records that the purge is done, and raises the counter above that of the lost history.
+        """Records that the purge is done, and moves the watermark's counter past the highest value that the peer has
+        seen.
 
-        The lost disks may have stored a number one higher than the peer received.
+        The newer disks, now lost, may have stored a value one higher than the peer received.
         """
 
         def change(stored: Watermark | None) -> Watermark:
@@ -275,7 +292,7 @@ class Watermarks:
         return not answered and any(peer.state is not RegionState.FENCED for peer in self._peers())
 
     def _peers(self) -> tuple[Region, ...]:
-        federation = self._federation()
+        federation = self._require_federation()
         return () if federation.own.witness or federation.own.state is RegionState.REMOVED else federation.peers()
 
     async def _ask(self, peer: Region, watermark: Watermark, deadline: float) -> WatermarkAnswer:
@@ -286,15 +303,15 @@ class Watermarks:
                 raise
             return WatermarkAnswer(heard=Watermark())
 
-    async def _answer(self, asker: Region, ask: TellWatermark) -> WatermarkAnswer:
+    async def _handle_watermark(self, asker: Region, ask: TellWatermark) -> WatermarkAnswer:
         if asker.witness:
             raise PermissionDenied("federation.witness", "a witness has no watermarks")
 
-        def higher(stored: Watermark | None) -> Watermark:
+        def choose_higher(stored: Watermark | None) -> Watermark:
             return max(stored or Watermark(), ask.watermark, key=lambda mark: mark.number)
 
         if ask.watermark.number:
-            heard = await self._peer_watermarks.update(self._record_key(asker), higher)
+            heard = await self._peer_watermarks.update(self._record_key(asker), choose_higher)
         else:
             heard = (
                 record.value if (record := await self._peer_watermarks.find(self._record_key(asker))) else Watermark()
@@ -306,13 +323,13 @@ class Watermarks:
 
     def _raise_if_behind(self, blocks: Callable[[Behind], bool]) -> None:
         if peers := [peer for peer, state in self.peers_ahead().items() if blocks(state)]:
-            raise old_disks_error(self._federation().own, peers[0])
+            raise old_disks_error(self._require_federation().own, peers[0])
 
     def _record_key(self, peer: Region) -> str:
         """Returns a record key that names both clusters, because records survive a detach or a restore."""
-        return f"{self._federation().own.cluster}/{peer.cluster}"
+        return f"{self._require_federation().own.cluster}/{peer.cluster}"
 
-    def _federation(self) -> Federation:
+    def _require_federation(self) -> Federation:
         if (federation := self._meta.view.federation()) is None:
             raise Unavailable("federation.none", "this cluster is not part of a federation")
         return federation

@@ -52,7 +52,10 @@ class _PeerState:
 
 
 class RollbackWatch:
-    """A `Worker` that sends watermarks and catches up on the control leader. An idle region sends none.
+    """A `Worker` on the control leader that detects stale disks and recovers from them.
+
+    It sends each peer a watermark, a counter that shows how far this region has progressed, unless the region is idle.
+    If a peer remembers a higher counter than this region has stored, the worker catches up with that peer.
 
     `learn_pacts` returns once every shard knows which buckets a peer considers strongly consistent.
     """
@@ -85,7 +88,7 @@ class RollbackWatch:
             self._peers.clear()
             return Progress.IDLE
         for removed, unfinished in self._watermarks.removed_while_behind().items():
-            await self._give_up(removed, unfinished, "removed")
+            await self._abandon_catch_up(removed, unfinished, "removed")
         behind, failures = self._watermarks.peers_ahead(), list[DwError]()
 
         async def process_peer(peer: Region) -> None:
@@ -109,10 +112,14 @@ class RollbackWatch:
         return Progress.IDLE
 
     async def _send_watermark(self, peer: Region, state: _PeerState) -> None:
-        """Sends a watermark if anything changed. The uptime is stored even if the peer does not answer."""
+        """Sends the peer a new watermark (progress counter) if accounts or objects have changed.
+
+        After object changes, the period for which this region has been running is stored even if the peer does not
+        answer.
+        """
         accounts, written = self._meta.view.revision({Part.ACCOUNTS}), False
         if self._clock.monotonic() >= state.looked_at + TELL_SECONDS:
-            positions = tuple([await self._position(group) for group in self._meta.shards()])
+            positions = tuple([await self._read_change_counter(group) for group in self._meta.shards()])
             written, state.positions, state.looked_at = positions != state.positions, positions, self._clock.monotonic()
         state.accounts, state.is_due = accounts, state.is_due or written or accounts != state.accounts
         if state.is_due:
@@ -124,7 +131,7 @@ class RollbackWatch:
                 raise
             state.is_due = False
 
-    async def _position(self, group: GroupId) -> int:
+    async def _read_change_counter(self, group: GroupId) -> int:
         """Returns a number that changes whenever the shard's objects change."""
         if position := self._meta.position(group):
             return position
@@ -137,14 +144,14 @@ class RollbackWatch:
         except DwError as error:
             if peer.state is not RegionState.FENCED or error.code != "federation.unreachable":
                 raise
-            await self._give_up(peer, behind, "failed over")
+            await self._abandon_catch_up(peer, behind, "failed over")
             return
         if evidence is not None or not behind.purged:
             if evidence is not None and not evidence.behind:  # of two regions on old disks, neither knows better
                 await self._purge(own, peer, evidence.heard, state)
             await self._watermarks.note_purged(peer, Watermark() if evidence is None else evidence.heard)
         elif await self._is_caught_up(own, peer, state):
-            await self._end(peer, f"This region has caught up with region {peer.name}")
+            await self._finish_catch_up(peer, f"This region has caught up with region {peer.name}")
 
     async def _purge(self, own: Region, peer: Region, heard: Watermark, state: _PeerState) -> None:
         await self._learn_strong_buckets(peer)
@@ -180,7 +187,7 @@ class RollbackWatch:
         state.proof = state.proof or SyncCheck(since_unix_ms=self._clock.unix_ms())
         return await self._anti_entropy.advance_sync_check(own, peer, state.proof)
 
-    async def _give_up(self, peer: Region, behind: Behind, what_happened: str) -> None:
+    async def _abandon_catch_up(self, peer: Region, behind: Behind, what_happened: str) -> None:
         others = [region.name for region in self._watermarks.peers_ahead() if region.number != peer.number]
         when = f" only after it has caught up with {first_few(others)}" if others else ""
         revived = "" if behind.purged else "Objects that were deleted or disposed of may be served again. "
@@ -189,9 +196,9 @@ class RollbackWatch:
             f"{revived}It may lack newer writes, as well as the objects and conflict records that they "
             "replaced. Keep the copy of the outdated disks"
         )
-        await self._end(peer, text, Severity.WARNING)
+        await self._finish_catch_up(peer, text, Severity.WARNING)
 
-    async def _end(self, peer: Region, text: str, severity: Severity = Severity.INFO) -> None:
+    async def _finish_catch_up(self, peer: Region, text: str, severity: Severity = Severity.INFO) -> None:
         await self._watermarks.finish_catch_up(peer, text, severity)
         self._peers[peer.number] = _PeerState()
         _log.warning("catch-up ended", region=peer.name, why=text)

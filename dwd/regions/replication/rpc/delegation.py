@@ -28,7 +28,7 @@ async def call_delegate(channels: Channels, node: NodeId, order: SendBlock) -> A
 def serve_delegation(server: RpcServer, send: Callable[[SendBlock], Awaitable[Acknowledgement]]) -> None:
     """Adds the service to a server that has not started. A transfer is cancelled when its caller goes away."""
 
-    async def answer(request: bytes, _context: object) -> bytes:
+    async def handle_request(request: bytes, _context: object) -> bytes:
         return encode_value(await send(decode_value(SendBlock, request)))
 
-    server.add_generic(SERVICE, {"Send": grpc.unary_unary_rpc_method_handler(answer)})
+    server.add_generic(SERVICE, {"Send": grpc.unary_unary_rpc_method_handler(handle_request)})

@@ -61,7 +61,10 @@ def voters(charter: FederationConfig, pact: Pact) -> list[Region]:
 
 
 def quorum(charter: FederationConfig, pact: Pact) -> int:
-    """Returns how many must agree. If a majority was removed, all remaining voters can still close the config."""
+    """Returns how many voting regions must agree.
+
+    If a majority of the voters was removed, the remaining voters can still close the config, provided all agree.
+    """
     return min(pact.majority, len(voters(charter, pact))) if pact.state is PactState.CLOSING else pact.majority
 
 

@@ -38,7 +38,10 @@ class Motion:
 
 
 def next_ballot(highest: int, lot: int, lost: int) -> int:
-    """Returns a ballot above `highest`, skipping one extra round per `lost` round. `lot` is a random tiebreaker."""
+    """Returns a ballot number above `highest`. `lot` is a random tiebreaker.
+
+    `lost` is the number of rounds that this proposer has lost. The ballot skips that many extra rounds.
+    """
     return ((highest >> BALLOT_RANDOM_BITS) + 1 + lost) << BALLOT_RANDOM_BITS | lot
 
 
