@@ -21,7 +21,10 @@ class BlockCatalogue(Protocol):
         ...
 
     def position(self, group: GroupId) -> LogIndex:
-        """Returns the shard's locally applied log index. While it is constant, only elapsed time changes a page."""
+        """Returns the shard's locally applied log index.
+
+        While the index stays the same, the result of a page query can change only because time passes.
+        """
         ...
 
     async def gc_page(
@@ -86,12 +89,14 @@ class ClientCatalogue:
         return self._client.position(group)
 
     async def gc_page(self, group: GroupId, *, before: Stamp, after: BlockId, limit: int, deadline: float) -> GcAnswer:
+        """Reads a page of the shard's garbage queue."""
         return await self._client.read_group(group, GcPage(before=before, after=after, limit=limit), deadline=deadline)
 
     async def ack_gc(self, group: GroupId, blocks: tuple[BlockId, ...], *, deadline: float) -> int:
         return (await self._client.shard(group, AckGc(blocks=blocks), deadline=deadline)).count
 
     async def repair_page(self, group: GroupId, *, after: BlockId, limit: int, deadline: float) -> BlockPageAnswer:
+        """Reads a page of the shard's blocks that need repair."""
         return await self._client.read_group(group, RepairPage(after=after, limit=limit), deadline=deadline)
 
     async def block_page(

@@ -114,7 +114,7 @@ class MetaClient:
         return self._freshness
 
     async def control(self, command: ControlCommand, *, deadline: float, fence: Fence | None = None) -> Receipt:
-        """Proposes a command to the control group. With `fence`, it applies only under that job lease."""
+        """Proposes a command to the control group. With `fence`, the command fails if that job lease is outdated."""
         if fence is None and not isinstance(command, RecordEvent):  # a job's similar events would count as one
             fence = current_fence()
         return await self._proposer.propose(CONTROL_GROUP, command, deadline=deadline, fence=fence)
@@ -165,7 +165,7 @@ class MetaClient:
         return await self._proposer.propose(group, Checkpoint(definition=DEFINITION), deadline=deadline)
 
     async def set_version(self, group: GroupId, version: int, *, deadline: float, by: str = "") -> Receipt:
-        """Increments the group's active version to `version`. The migration history records `by`."""
+        """Raises the group's active version by one, to `version`. The migration history names `by` as the requester."""
         return await self._proposer.propose(group, SetVersion(version=version, by=by), deadline=deadline)
 
     async def migrate(
@@ -310,7 +310,10 @@ class MetaClient:
         return (CONTROL_GROUP, *self.shards(), *((AUDIT_GROUP,) if self.has_trail() else ()))
 
     def stopped_unix_ms(self) -> int:
-        """Returns the time of the newest entry from before this node started, or 0. It rises as logs are replayed."""
+        """Returns the time of the newest log entry written before this node started, or 0.
+
+        The value can still increase while the logs are being replayed.
+        """
         return self._databases.stopped_unix_ms()
 
     def position(self, group: GroupId) -> LogIndex:

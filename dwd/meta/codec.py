@@ -151,7 +151,7 @@ class Plan:
         }
 
     def from_wire_nested(self, message: Message) -> Any:
-        """Decodes a nested message. Empty ones are common and values are immutable, so they share one instance."""
+        """Decodes a nested message. Empty messages are common, so they all decode to one shared, immutable instance."""
         if message.ByteSize():
             return self.from_wire(message)
         if self._empty is None:
@@ -191,15 +191,15 @@ def plan_of(kind: type[Any]) -> Plan:
 def _plan_field(name: str, hint: Any) -> _Field:
     origin = typing.get_origin(hint)
     if origin is tuple:
-        to_wire, from_wire = _converters(typing.get_args(hint)[0])
+        to_wire, from_wire = _choose_converters(typing.get_args(hint)[0])
         return _Field(name, _make_list_encoder(to_wire), _make_tuple_decoder(from_wire), optional=False)
     if origin in (types.UnionType, typing.Union):
         (inner,) = (part for part in typing.get_args(hint) if part is not types.NoneType)
-        return _Field(name, *_converters(inner), optional=True)
-    return _Field(name, *_converters(hint), optional=False)
+        return _Field(name, *_choose_converters(inner), optional=True)
+    return _Field(name, *_choose_converters(hint), optional=False)
 
 
-def _converters(hint: Any) -> tuple[Convert | None, Convert | None]:
+def _choose_converters(hint: Any) -> tuple[Convert | None, Convert | None]:
     if dataclasses.is_dataclass(hint) and isinstance(hint, type):
         plan = plan_of(hint)
         return plan.to_wire, plan.from_wire_nested
@@ -261,7 +261,7 @@ class _Union:
         return message, plan_of(self._kind_of[case]).from_wire(getattr(message, case))
 
 
-def _query_kinds(*modules: types.ModuleType) -> tuple[type[Any], ...]:
+def _find_query_types(*modules: types.ModuleType) -> tuple[type[Any], ...]:
     return tuple(
         value
         for module in modules
@@ -276,7 +276,7 @@ def reply_type_of(kind: type[Any]) -> type[Any]:
     return reply_type
 
 
-_QUERIES = _query_kinds(
+_QUERIES = _find_query_types(
     control_queries,
     record_commands,
     tally_commands,

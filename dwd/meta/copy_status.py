@@ -23,7 +23,10 @@ class CopyStatus:
 
     clock: Clock
     complete_at: float | None = None
-    """The monotonic time up to which a copy is complete, or since which one is needed. None if none is needed."""
+    """The monotonic time at which the copy was last up to date.
+
+    If there is no copy yet, this is when a copy became necessary. It is None if no copy is needed.
+    """
     has_copy: bool = False
     errors: tuple[str, ...] = ()
 

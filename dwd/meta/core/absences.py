@@ -84,7 +84,9 @@ def absences(topology: Topology, kind: AbsenceKind) -> dict[NodeId, Absence]:
     """Returns all absences of a kind by node, including expired ones. Unreadable rows are skipped."""
     prefix = f"{PREFIX}{kind}."
     parsed = (
-        _read(kind, row, row.name.removeprefix(prefix)) for row in topology.settings if row.name.startswith(prefix)
+        _parse_absence(kind, row, row.name.removeprefix(prefix))
+        for row in topology.settings
+        if row.name.startswith(prefix)
     )
     return {absence.node: absence for absence in parsed if absence is not None}
 
@@ -106,7 +108,7 @@ def key_of(kind: AbsenceKind, node: NodeId) -> str:
     return f"{PREFIX}{kind}.{hex_id(node)}"
 
 
-def _read(kind: AbsenceKind, row: SettingRow, node: str) -> Absence | None:
+def _parse_absence(kind: AbsenceKind, row: SettingRow, node: str) -> Absence | None:
     try:
         fields = json.loads(row.value)
         notice = Notice(**{name: fields.get(name, default) for name, default in asdict(Notice()).items()})

@@ -72,7 +72,8 @@ class Envelope:
     """A command with the session that sent it.
 
     `lowest` is the session's lowest unanswered sequence number. `version` is the minimum group version that fully
-    supports the command. Below it every binary refuses the command, even one that would not notice what it lacks.
+    supports the command. In a group below that version, every binary refuses the command. That includes an older binary
+    that would otherwise ignore the parts that it does not know.
     """
 
     session: int
@@ -85,7 +86,7 @@ class Envelope:
     once: Once | None = None
     """The idempotency key, if the client may repeat the request as a new command."""
     origin: RequestOrigin | None = None
-    """The request behind a change of a bucket that has notification rules."""
+    """The client request that caused the change. It is set for buckets that have notification rules."""
 
 
 class Commands(Protocol):
@@ -96,7 +97,7 @@ class Commands(Protocol):
         ...
 
     def is_closed(self) -> bool:
-        """Returns whether the group has moved its rows to other groups, so that none may change."""
+        """Returns whether the group has handed its rows over to other groups, after which no row may change."""
         ...
 
     def check_fence(self, fence: Fence) -> None:
@@ -240,7 +241,10 @@ class Engine:
         self._sessions.flush(self._tx)
 
     def _too_early(self, envelope: Envelope) -> Conflict | None:
-        """Returns an error if the command needs a later version. It is not stored, so its wording may change."""
+        """Returns an error if the command needs a later group version.
+
+        This error is not stored in the session, so its wording may change between releases.
+        """
         needed = max(envelope.version, needed_version(envelope.command))
         if envelope.version > 0 and needed <= self.version:
             return None

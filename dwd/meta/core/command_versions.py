@@ -101,11 +101,14 @@ SINCE: Mapping[type[object], int] = {
     ChangeIam: iam.VERSION,
     ReturnDevice: RETURN_DEVICE_VERSION,
 }
-"""Maps each later command to the first version that knows it. A released entry never changes."""
+"""Maps each command type that was added after the oldest group version to the version that introduced it.
+
+An entry must never change once it has been released.
+"""
 
 
 def needed_version(command: object, *, once: bool = False) -> int:
-    """Returns the lowest group version that applies the command and, with `once`, stores its outcome."""
+    """Returns the lowest group version that supports the command and, if `once` is set, idempotency keys."""
     return max(SINCE.get(type(command), OLDEST), answers.VERSION if once else OLDEST)
 
 
@@ -117,7 +120,10 @@ def require_version(command: object, active: int, *, once: bool = False) -> None
 
 
 def version_needed_error(what: str, needed: int) -> Conflict:
-    """Returns the error for a feature that needs a later version. The first series of versions needs no finalizing."""
+    """Returns the error for a feature that needs a later group version, with a hint on how to upgrade.
+
+    Versions of the first release series activate automatically. Later versions need `dwctl upgrade finalize`.
+    """
     series = next((release.name for release in SERIES if release.version >= needed), "")
     hint = f"upgrade every node to {f'dwd {series}' if series else 'a newer dwd'}, then run `dwctl upgrade finalize`"
     if series == SERIES[0].name:

@@ -33,7 +33,10 @@ class QuorumClient:
     def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
         self._meta, self._view, self._links, self._clock = meta, meta.view, links, clock
         self._recounts: dict[int, int] = {}
-        """The last RECOUNT marker read, by the epoch of each strong config whose initial data is here."""
+        """The log index of the last known request to recount votes, keyed by the strong config's epoch.
+
+        A config has an entry only once this region has the bucket's initial data.
+        """
         self._handlers: dict[type[Any], Callable[[Region, Any], Awaitable[Any]]] = {}
         self._answered_at: dict[int, float] = {}
         """The last time at which each region was among the first to answer."""
@@ -51,7 +54,7 @@ class QuorumClient:
         return federation
 
     def new_deadline(self) -> float:
-        """Returns the deadline of one step."""
+        """Returns the deadline for one request to a region or a shard."""
         return self._clock.monotonic() + ASK_SECONDS
 
     async def ask(self, request: Ask[A], region: Region) -> A:
@@ -67,21 +70,24 @@ class QuorumClient:
         return sorted(others, key=lambda region: -self._answered_at.get(region.number, 0.0))
 
     def first_shard(self, pact: Pact) -> GroupId:
-        """Returns the shard that stores this region's `PactMarks` for the bucket."""
+        """Returns the bucket's first shard, which stores this region's recovery markers (`PactMarks`)."""
         return self._view.group_of(pact.bucket, "")
 
     async def mark(self, pact: Pact, mark: PactMark) -> int:
-        """Sets a mark in this region, and returns its log index."""
+        """Stores one of the bucket's recovery markers in this region, and returns the command's log index."""
         command = MarkPact(bucket=pact.bucket, era=pact.era, mark=mark)
         return (await self._meta.shard(self.first_shard(pact), command, deadline=self.new_deadline())).index
 
     async def marks(self, pact: Pact) -> PactMarks:
-        """Reads this region's marks, linearizably."""
+        """Reads the bucket's recovery markers in this region, linearizably."""
         query = GetPactMarks(bucket=pact.bucket, era=pact.era)
         return await self._meta.read_key(pact.bucket, "", query, deadline=self.new_deadline())
 
     async def has_initial_data(self, pact: Pact) -> bool:
-        """Returns whether this holder has the objects from before the bucket became strong, which have no votes."""
+        """Returns whether this region has the objects from before the bucket became strongly consistent.
+
+        Those objects have no Paxos votes.
+        """
         if pact.era not in self._recounts and (marks := await self.marks(pact)).founded:
             eras = {config.era for config in self.federation().charter.pacts}
             self._recounts = {era: mark for era, mark in self._recounts.items() if era in eras}
@@ -94,19 +100,21 @@ class QuorumClient:
             raise Unavailable("geo.relearning", UNFOUNDED, hint="use another region; see `dwctl geo consistency`")
 
     async def ask_majority(self, pact: Pact, request: Ask[A], *, deadline: float) -> list[A]:
-        """Returns the answers of the first majority. Asks again if a voter began to relearn while they were counted.
+        """Sends the request to all voters, and returns the answers as soon as a majority has replied.
+
+        The request is repeated if a voter began to recover lost votes in the meantime.
 
         Raises Unavailable geo.no_quorum, geo.relearning.
         """
         while True:
             await self.require_initial_data(pact)
             before = self._recounts[pact.era]
-            answers = await self._count(pact, request, deadline)
+            answers = await self._collect_majority(pact, request, deadline)
             after = self._recounts[pact.era] = (await self.marks(pact)).recount
             if after == before:
                 return answers
 
-    async def _count(self, pact: Pact, request: Ask[A], deadline: float) -> list[A]:
+    async def _collect_majority(self, pact: Pact, request: Ask[A], deadline: float) -> list[A]:
         charter = self.federation().charter
         needed, voters = bucket_config.quorum(charter, pact), bucket_config.voters(charter, pact)
         answers, why = await self.run_until_quorum(needed, voters, partial(self.ask, request), deadline=deadline)
@@ -142,7 +150,7 @@ class QuorumClient:
         missing = {region.name: "timed out" for region in regions}
         tasks: list[asyncio.Task[None]] = []
 
-        async def reach(region: Region) -> None:
+        async def run_for_region(region: Region) -> None:
             try:
                 answers.append(await act(region))
             except InvariantViolation:
@@ -163,7 +171,7 @@ class QuorumClient:
                         if tasks and head_start_seconds:
                             await asyncio.wait(tasks[-1:], timeout=head_start_seconds)
                         if len(answers) < needed:
-                            tasks.append(group.create_task(reach(region)))
+                            tasks.append(group.create_task(run_for_region(region)))
         except BaseExceptionGroup as failures:
             raise first_error(failures) from failures
         return answers, "; ".join(f"{name}: {why}" for name, why in missing.items()) or "the other regions were removed"

@@ -1,4 +1,4 @@
-"""Applies chosen values to this region, so that its own shards can serve linearizable reads.
+"""Applies the values that Paxos has chosen to this region, so that its shards can serve linearizable reads.
 
 Invariant: shards expose only chosen values, and never go backward. So their answer was current at some moment during
 the request.
@@ -51,7 +51,7 @@ class StrongReader:
         """Applies the chosen values of a key range locally. Returns an error for each key whose data is unreachable."""
         unavailable: dict[str, Unavailable] = {}
 
-        async def settle(key: str) -> None:
+        async def apply_key(key: str) -> None:
             try:
                 await self.settle(pact, key, deadline=deadline)
             except Unavailable as error:
@@ -61,7 +61,7 @@ class StrongReader:
 
         if await self._has_not_begun(pact):
             return unavailable
-        query = replace(self._query(pact, after), prefix=prefix)
+        query = replace(self._build_changes_query(pact, after), prefix=prefix)
         while True:
             pages = await self._quorums.ask_majority(pact, AskNews(query=query), deadline=deadline)
             # Only this region knows which values it once applied and has since lost.
@@ -69,7 +69,7 @@ class StrongReader:
             changes = merge_pages(change for page in pages for change in page.news)
             keys = [change.key for change in await self._find_unapplied(pact, changes, deadline)]
             at_once = min(len(keys), KEYS_AT_ONCE)
-            await for_each_concurrent(keys, settle, at_once=at_once)
+            await for_each_concurrent(keys, apply_key, at_once=at_once)
             if len(changes) < NEWS_MAX:
                 return unavailable
             query = replace(query, after=changes[-1].key)
@@ -80,13 +80,13 @@ class StrongReader:
         Keys whose data is unreachable stay pending. Returns the next cursor (empty after the last page), and whether
         the voter now has no changes past `after`.
         """
-        request = AskNews(query=self._query(pact, after))
+        request = AskNews(query=self._build_changes_query(pact, after))
         changes = (await self._quorums.ask(request, voter)).news
         if not changes:
             return "", True
         applied = list(changes)
 
-        async def settle(change: KeyNews) -> None:
+        async def apply_change(change: KeyNews) -> None:
             try:
                 await self.settle(pact, change.key, ballot_min=change.ballot, deadline=deadline)
             except Unavailable as error:
@@ -97,7 +97,9 @@ class StrongReader:
                 else:
                     applied.remove(change)
 
-        await for_each_concurrent(await self._find_unapplied(pact, changes, deadline), settle, at_once=KEYS_AT_ONCE)
+        await for_each_concurrent(
+            await self._find_unapplied(pact, changes, deadline), apply_change, at_once=KEYS_AT_ONCE
+        )
         remaining = await self._quorums.ask(replace(request, shown=tuple(applied)), voter)
         return changes[-1].key if len(changes) == NEWS_MAX else "", not remaining.news
 
@@ -112,5 +114,5 @@ class StrongReader:
             unapplied += (await self._meta.read_group(group, query, deadline=deadline)).news
         return unapplied
 
-    def _query(self, pact: Pact, after: str) -> ListNews:
+    def _build_changes_query(self, pact: Pact, after: str) -> ListNews:
         return ListNews(bucket=pact.bucket, era=pact.era, region=self._quorums.federation().own.number, after=after)

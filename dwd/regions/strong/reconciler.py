@@ -27,7 +27,11 @@ CHORES_AT_ONCE = 8
 
 
 class StrongReconciler:
-    """Implements `Worker`. The control group's leader follows configs and new votes; shard leaders clean up."""
+    """A `Worker` that maintains strongly consistent buckets.
+
+    The control group's leader advances their configs and applies newly chosen values. Each shard's leader removes
+    leftover rows and withdraws old pending writes.
+    """
 
     name = "strong.keep"
     idle_seconds = 10.0
@@ -63,31 +67,31 @@ class StrongReconciler:
         chores: list[Callable[[float], Awaitable[bool]]] = []
         chores += [partial(self._clean_up_shard, group) for group in meta.shards() if meta.leads(group)]
         if federation is not None and meta.leads(CONTROL_GROUP):
-            chores.append(self._forget_counts)
+            chores.append(self._remove_old_counts)
             for pact in federation.charter.pacts:
                 if federation.own.number not in pact.holders:
                     continue
                 if pact.state is not PactState.ACTIVE:
-                    chores.append(partial(self._advance, pact))
+                    chores.append(partial(self._advance_config, pact))
                 if pact.state is not PactState.OPENING:
-                    chores += [partial(self._verify_initial_data, pact), partial(self._count, pact)]
+                    chores += [partial(self._verify_initial_data, pact), partial(self._count_unused_votes, pact)]
                     chores += [
                         partial(self._catch_up, pact, voter) for voter in bucket_config.voters(federation.charter, pact)
                     ]
         return chores
 
-    async def _advance(self, pact: Pact, deadline: float) -> bool:
+    async def _advance_config(self, pact: Pact, deadline: float) -> bool:
         return not await self._switch.advance(pact, deadline=deadline)
 
     async def _verify_initial_data(self, pact: Pact, deadline: float) -> bool:
         await self._switch.verify_initial_data(pact, deadline=deadline)
         return False
 
-    async def _count(self, pact: Pact, deadline: float) -> bool:
+    async def _count_unused_votes(self, pact: Pact, deadline: float) -> bool:
         await self.unused.count(pact, deadline)
         return False
 
-    async def _forget_counts(self, _deadline: float) -> bool:
+    async def _remove_old_counts(self, _deadline: float) -> bool:
         await self.unused.forget_ended()
         return False
 

@@ -62,7 +62,7 @@ class Switch:
         self._meta, self._clock, self._links = context.meta, context.clock, links
         self._quorums, self._paxos, self._reading, self._follow = quorums, paxos, reading, follow
         self._memory, self._watermarks = memory, watermarks
-        quorums.serve(AskPactReadiness, self._answer)
+        quorums.serve(AskPactReadiness, self._report_readiness)
 
     async def turn_on(self, bucket: str, settings: Replication, *, deadline: float) -> None:
         """Starts enabling strong consistency for a bucket.
@@ -77,13 +77,13 @@ class Switch:
             pact = bucket_config.build_config(charter, bucket, identity, settings)
             if setting := incompatible_setting(charter, pact, self._meta.view.documents(bucket)):
                 raise strong_unsupported_error(bucket, setting)
-            await self._require_all(charter, pact, deadline)
+            await self._require_all_regions(charter, pact, deadline)
         await self._paxos.change(amend, deadline=deadline)
 
     async def turn_off(self, pact: Pact, *, deadline: float) -> None:
         """Starts disabling strong consistency for a bucket. Raises Unavailable if a voter is unreachable."""
         if pact.state is PactState.ACTIVE:
-            await self._require_all(self._quorums.federation().charter, pact, deadline)
+            await self._require_all_regions(self._quorums.federation().charter, pact, deadline)
         await self._paxos.change(
             partial(bucket_config.close_config, bucket=pact.bucket, identity=pact.identity), deadline=deadline
         )
@@ -103,13 +103,18 @@ class Switch:
         if obstacle := await self.find_blocker(pact, deadline=deadline):
             return obstacle
         charter = await self._paxos.change(partial(bucket_config.advance_config, pact=pact), deadline=deadline)
-        await self._ask_all(charter, pact, 0, deadline)  # so that writes are taken everywhere when this returns
+        await self._poll_readiness(charter, pact, 0, deadline)  # so that writes are taken everywhere when this returns
         return ""
 
     async def find_blocker(self, pact: Pact, *, deadline: float) -> str:
-        """Returns what blocks an opening or closing config. All regions close their shards before any is checked."""
+        """Returns what keeps an opening or closing config from advancing, or an empty string.
+
+        All regions first apply the config to their shards, which blocks writes. Only then is any region checked.
+        """
         charter = self._quorums.federation().charter
-        return await self._ask_all(charter, pact, 0, deadline) or await self._ask_all(charter, pact, pact.era, deadline)
+        return await self._poll_readiness(charter, pact, 0, deadline) or await self._poll_readiness(
+            charter, pact, pact.era, deadline
+        )
 
     async def describe_absent_voters(self, pact: Pact, *, relearn_without: Sequence[str] = ()) -> str:
         """Describes the voters that cannot vote now, and why. Raises InvalidArgument.
@@ -143,15 +148,15 @@ class Switch:
             await self._paxos.change(lambda charter: charter, deadline=quorums.new_deadline())
         await self._follow(encode_charter(quorums.federation().charter), peer)
 
-    async def _require_all(self, charter: FederationConfig, pact: Pact, deadline: float) -> None:
-        if why := await self._ask_all(charter, pact, 0, deadline):
+    async def _require_all_regions(self, charter: FederationConfig, pact: Pact, deadline: float) -> None:
+        if why := await self._poll_readiness(charter, pact, 0, deadline):
             raise Unavailable(
                 "geo.no_quorum",
                 f"turning `strong` on or off requires every region, but some are unreachable ({why})",
                 hint="wait for them, or remove a permanently lost region with `dwctl region remove`",
             )
 
-    async def _ask_all(self, charter: FederationConfig, pact: Pact, era: int, deadline: float) -> str:
+    async def _poll_readiness(self, charter: FederationConfig, pact: Pact, era: int, deadline: float) -> str:
         request = AskPactReadiness(charter=encode_charter(charter), era=era)
         # A region that held the bucket once may have writes that it has not sent.
         opening = pact.state is PactState.OPENING
@@ -161,14 +166,14 @@ class Switch:
     async def _collect_blockers(
         self, request: AskPactReadiness | AskMemory, regions: list[Region], deadline: float
     ) -> str:
-        async def ask(region: Region) -> None:
+        async def require_ready(region: Region) -> None:
             if obstacle := (await self._quorums.ask(request, region)).obstacle:
                 raise Conflict("geo.strong_changing", obstacle)
 
-        ready, why = await self._quorums.run_until_quorum(len(regions), regions, ask, deadline=deadline)
+        ready, why = await self._quorums.run_until_quorum(len(regions), regions, require_ready, deadline=deadline)
         return "" if len(ready) == len(regions) else why
 
-    async def _answer(self, asking: Region, request: AskPactReadiness) -> PactReadiness:
+    async def _report_readiness(self, asking: Region, request: AskPactReadiness) -> PactReadiness:
         federation = await self._follow(request.charter, asking)
         pact = next((config for config in federation.charter.pacts if config.era == request.era), None)
         if pact is not None and pact.state is PactState.OPENING and federation.own.number in pact.voters:

@@ -1,4 +1,4 @@
-"""Counts and bounds the rows that voters keep for keys without an object.
+"""Counts and limits the Paxos rows that voting regions keep for deleted keys.
 
 Quotas also limit these rows. Otherwise a user could fill the voters' disks without exceeding a quota.
 
@@ -63,7 +63,10 @@ class UnusedVotes:
                 yield f"{self._describe_count(pact)}: {_REMEDY}"
 
     async def count(self, pact: Pact, deadline: float) -> None:
-        """Counts one page in each shard at most. A pass begins unless the shards are known to be unchanged."""
+        """Continues counting the bucket's deleted keys, reading at most one page from each shard.
+
+        After a count has finished, the next call starts a new count unless the shards are known to be unchanged.
+        """
         meta = self._meta
         if meta.version(CONTROL_GROUP) < COUNT_VOTES_VERSION:
             return

@@ -58,7 +58,11 @@ class _RecoveryState:
 
 
 class VoteRecovery:
-    """A `Worker` that recovers votes. The leader of the bucket's first shard relearns; any recovered node confirms."""
+    """A `Worker` that recovers Paxos votes that this region may have lost in a restart.
+
+    The leader of the bucket's first shard copies the votes from the other regions. Any node that has already recovered
+    can confirm to other local nodes that the votes are intact.
+    """
 
     name = "strong.relearn"
     idle_seconds = 1.0

@@ -30,7 +30,10 @@ from dwd.regions.strong.vote_recovery import VoteRecovery
 
 
 class Voter:
-    """Serves the regions that store a strong bucket, including this one, and voters that are relearning."""
+    """Answers Paxos requests from the regions that store a strong bucket, including the local region.
+
+    It also answers voters that are recovering lost votes.
+    """
 
     def __init__(self, *, meta: MetaClient, quorums: QuorumClient, memory: VoteRecovery) -> None:
         self._meta, self._quorums, self._memory = meta, quorums, memory
@@ -40,35 +43,37 @@ class Voter:
         self._quorums.serve(AskVote, self._report_vote)
         self._quorums.serve(AskToVote, self._vote)
         self._quorums.serve(AskToEnact, self._apply_chosen)
-        self._quorums.serve(AskNews, self._serve_news)
+        self._quorums.serve(AskNews, self._list_changed_keys)
         self._quorums.serve(AskMemory, self._report_readiness)
-        self._quorums.serve(AskToRecount, self._recount)
+        self._quorums.serve(AskToRecount, self._mark_for_recount)
         self._quorums.serve(AskVotes, self._list_votes)
 
     async def _report_vote(self, asking: Region, request: AskVote) -> KeyVote:
-        await self._memory.require_recovered(self._admit(asking, request, request.query.bucket, request.query.era))
-        return await self._read(request.query)
+        await self._memory.require_recovered(
+            self._validate_request(asking, request, request.query.bucket, request.query.era)
+        )
+        return await self._read_vote(request.query)
 
     async def _vote(self, asking: Region, request: AskToVote) -> VoterReply:
         command = request.command
-        await self._memory.require_recovered(self._admit(asking, request, command.bucket, command.era))
+        await self._memory.require_recovered(self._validate_request(asking, request, command.bucket, command.era))
         receipt = await self._meta.keyed(command, deadline=self._quorums.new_deadline())
         if command.decree is not None or not receipt.existed:
             return VoterReply(granted=receipt.existed, vote=KeyVote(promised=receipt.promised_ballot))
-        vote = await self._read(GetVote(bucket=command.bucket, key=command.key, era=command.era))
+        vote = await self._read_vote(GetVote(bucket=command.bucket, key=command.key, era=command.era))
         return VoterReply(granted=vote.accepted < vote.promised == command.ballot, vote=vote)
 
     async def _apply_chosen(self, asking: Region, request: AskToEnact) -> VoterReply:
-        pact = self._admit(asking, request, request.command.bucket, request.command.era)
+        pact = self._validate_request(asking, request, request.command.bucket, request.command.era)
         if self._quorums.federation().own.number in pact.holders:  # a write without a vote would pass for a later one
             await self._quorums.require_initial_data(pact)
         return VoterReply(
             granted=(await self._meta.keyed(request.command, deadline=self._quorums.new_deadline())).existed
         )
 
-    async def _serve_news(self, asking: Region, request: AskNews) -> NewsPage:
+    async def _list_changed_keys(self, asking: Region, request: AskNews) -> NewsPage:
         query, deadline = request.query, self._quorums.new_deadline()
-        await self._memory.require_recovered(self._admit(asking, request, query.bucket, query.era))
+        await self._memory.require_recovered(self._validate_request(asking, request, query.bucket, query.era))
         for group, shown in by_shard(self._meta, query.bucket, request.shown).items():
             command = ClearNews(bucket=query.bucket, era=query.era, region=asking.number, news=tuple(shown))
             await self._meta.shard(group, command, deadline=deadline)
@@ -78,29 +83,31 @@ class Voter:
         return NewsPage(news=merge_pages(news))
 
     async def _report_readiness(self, asking: Region, request: AskMemory) -> PactReadiness:
-        pact = self._admit(asking, request, request.bucket, request.era, witnesses=not request.without)
+        pact = self._validate_request(asking, request, request.bucket, request.era, witnesses=not request.without)
         self._memory.allow_skipping(pact, request.without)
         if self._quorums.federation().own.number in pact.holders and not await self._quorums.has_initial_data(pact):
             return PactReadiness(obstacle=UNFOUNDED)
         return PactReadiness(obstacle=await self._memory.find_blocker(pact))
 
-    async def _recount(self, asking: Region, request: AskToRecount) -> VoterReply:
-        pact = self._admit(asking, request, request.bucket, request.era, witnesses=True)
+    async def _mark_for_recount(self, asking: Region, request: AskToRecount) -> VoterReply:
+        pact = self._validate_request(asking, request, request.bucket, request.era, witnesses=True)
         await self._quorums.mark(pact, PactMark.RECOUNT)
         return VoterReply(granted=True)
 
     async def _list_votes(self, asking: Region, request: AskVotes) -> VotesPage:
         query, deadline = request.query, self._quorums.new_deadline()
-        self._admit(asking, request, query.bucket, query.era, witnesses=True)
+        self._validate_request(asking, request, query.bucket, query.era, witnesses=True)
         votes: list[NamedVote] = []
         for group in self._meta.holders(query.bucket):
             votes += (await self._meta.read_group(group, query, deadline=deadline)).votes
         return VotesPage(votes=tuple(sorted(votes, key=lambda vote: vote.key)[:VOTES_MAX]))
 
-    async def _read(self, query: GetVote) -> KeyVote:
+    async def _read_vote(self, query: GetVote) -> KeyVote:
         return await self._meta.read_key(query.bucket, query.key, query, deadline=self._quorums.new_deadline())
 
-    def _admit(self, asking: Region, request: object, bucket: str, era: int, *, witnesses: bool = False) -> Pact:
+    def _validate_request(
+        self, asking: Region, request: object, bucket: str, era: int, *, witnesses: bool = False
+    ) -> Pact:
         pact = next((config for config in self._quorums.federation().charter.pacts if config.era == era), None)
         if pact is None:
             raise strong_changing_error(bucket)

@@ -106,7 +106,10 @@ class StrongWriter:
     async def _commit_draft(
         self, pact: Pact, row: BucketRow, key: str, motion: Motion, *, resumable: bool, deadline: float
     ) -> bool:
-        """Commits a draft and returns whether the object existed. Others may also propose a `resumable` draft."""
+        """Commits a pending write by Paxos, and returns whether the object existed before.
+
+        `resumable` means that other requests may propose the same pending write.
+        """
         proposed = asyncio.Event()
         try:
             outcome = await self._decide_draft(pact, row, key, motion, proposed, resumable=resumable, deadline=deadline)

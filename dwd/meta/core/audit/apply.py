@@ -24,7 +24,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import INTEGER_MAX, At, Tx
 
 SPAN_RECORDS = 256
-"""A span accepts no further chunk once it has this many records."""
+"""A span, the unit of the search index, accepts no further chunk once it has this many records."""
 TRIMMED_SPANS = 16
 """The most spans that one command deletes."""
 STREAMS_MAX = 16_384
@@ -49,7 +49,7 @@ def apply(tx: Tx, command: TrailCommand, at: At) -> Receipt:
             if command.through > chain.row.cut:
                 chain.cut()
         case SignRoot():
-            _sign(tx, chain, command)
+            _store_signature(tx, chain, command)
         case TrimTrail():
             more = _trim(tx, chain, command.root)
         case _:
@@ -59,7 +59,7 @@ def apply(tx: Tx, command: TrailCommand, at: At) -> Receipt:
 
 
 class _Chain:
-    """The tail of the audit log during one command. `save` writes it."""
+    """The end of the audit log's hash chain, held in memory during one command. `save` writes it to the database."""
 
     def __init__(self, tx: Tx) -> None:
         self._tx = tx
@@ -146,7 +146,7 @@ def _append(tx: Tx, chain: _Chain, command: AppendActs, at: At) -> bool:
     return True
 
 
-def _sign(tx: Tx, chain: _Chain, command: SignRoot) -> None:
+def _store_signature(tx: Tx, chain: _Chain, command: SignRoot) -> None:
     root = find_root(tx, command.number)
     if root is None or root.digest != command.digest or command.number > chain.row.signed + 1:
         raise Conflict(

@@ -59,7 +59,10 @@ def term_of(text: bytes) -> bytes:
 
 
 def summary_of(acts: Iterable[bytes]) -> tuple[list[int], list[bytes]]:
-    """Returns the events' times, and their terms in a fixed order. Raises ValueError for a malformed event."""
+    """Returns the events' times, and their hashed search terms in a fixed order.
+
+    Raises ValueError for a malformed event.
+    """
     times, texts = [], dict[bytes, None]()
     for event in acts:
         if len(event) < ACT_HEAD.size:

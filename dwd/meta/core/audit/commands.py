@@ -41,7 +41,10 @@ class CutRoot:
 
 @frozen
 class SignRoot:
-    """Signs the oldest unsigned root, and ignores a signed one. Fails with Conflict audit.other_root."""
+    """Stores the signature of the oldest unsigned Merkle root. Does nothing if the root is already signed.
+
+    Fails with Conflict audit.other_root.
+    """
 
     number: int
     digest: bytes
@@ -67,7 +70,7 @@ class TrailHead:
 
     index: LogIndex
     holders: tuple[NodeId, ...]
-    """The nodes that vote and have the rows."""
+    """The nodes that have a voting replica of the audit log."""
     first: int
     last: int
     hash: bytes
@@ -119,7 +122,10 @@ class RootsAnswer:
 
 @frozen
 class ListRoots(StaleQuery[RootsAnswer]):
-    """Asks for the roots with the numbers from `first` to `last`, or for the one of them that covers a record."""
+    """Asks for the Merkle roots numbered `first` to `last`.
+
+    If `covering` is set, only the root in that range that covers the record with that number is returned.
+    """
 
     first: int
     last: int

@@ -28,7 +28,7 @@ SELECTED_BYTES = 2 * MIB
 """A selection ends with the record that reaches either limit."""
 RANGE_MAX = 1 << 24
 SPANS_READ_MAX = 256
-"""The most records that one selection searches, and the most spans that it opens."""
+"""The most records that one query searches, and the most spans (search index units) that it reads."""
 ROOTS_MAX = 1_000
 
 _TARGET = TEXT_FIELDS.index("target")
@@ -117,7 +117,7 @@ class _Selector:
     def _scan_range(self) -> int:
         """Collects matches until a limit is reached, and returns the last sequence number examined."""
         if not self._filters:
-            return self._collect_matches(self._low, self._high) or self._end(self._low, self._high)
+            return self._collect_matches(self._low, self._high) or self._last_in_scan_order(self._low, self._high)
         opened = 0
         for first, last in self._find_candidate_spans():
             low, high = max(first, self._low), min(last, self._high)
@@ -125,10 +125,10 @@ class _Selector:
                 return full_at
             opened += last < self._query.last  # the newest span may have grown on another replica
             if opened == SPANS_READ_MAX:
-                return self._end(low, high)
-        return self._end(self._low, self._high)
+                return self._last_in_scan_order(low, high)
+        return self._last_in_scan_order(self._low, self._high)
 
-    def _end(self, low: int, high: int) -> int:
+    def _last_in_scan_order(self, low: int, high: int) -> int:
         return low if self._query.newest_first else high
 
     def _find_candidate_spans(self) -> list[Row]:

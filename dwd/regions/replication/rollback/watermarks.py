@@ -296,6 +296,7 @@ class Watermarks:
         return () if federation.own.witness or federation.own.state is RegionState.REMOVED else federation.peers()
 
     async def _ask(self, peer: Region, watermark: Watermark, deadline: float) -> WatermarkAnswer:
+        """Sends a watermark to the peer, and returns the highest one that the peer has received from this region."""
         try:
             return await self._links.ask(peer, TellWatermark(watermark=watermark), deadline=deadline)
         except DwError as error:
@@ -319,6 +320,7 @@ class Watermarks:
         return WatermarkAnswer(heard=heard, behind=any(peer.number == asker.number for peer in self.peers_ahead()))
 
     async def _last_told(self, peer: Region) -> Watermark:
+        """Returns the watermark that this region last stored for sending to the peer."""
         return record.value if (record := await self._sent_watermarks.find(self._record_key(peer))) else Watermark()
 
     def _raise_if_behind(self, blocks: Callable[[Behind], bool]) -> None:
