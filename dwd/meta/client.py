@@ -144,7 +144,10 @@ class MetaClient:
                 await self._router.wait_until_replaced(GroupId(int(error.fields["group"])), deadline=deadline)
 
     following = retry_on_wrong_shard
-    """Its name in the protocols `JobMeta` and `FollowingSteps`, which programs may implement."""
+    """An alias of `retry_on_wrong_shard` for the protocols `JobMeta` and `FollowingSteps`.
+
+    Other programs may implement those protocols.
+    """
 
     async def shard(
         self, group: GroupId, command: ShardCommand, *, deadline: float, fence: Fence | None = None

@@ -104,7 +104,7 @@ class StrongReader:
         return changes[-1].key if len(changes) == NEWS_MAX else "", not remaining.news
 
     async def _has_not_begun(self, pact: Pact) -> bool:
-        """Returns whether the bucket's config still waits for this region, so that it is active nowhere."""
+        """Returns whether enabling strong consistency still waits for this region, and so is active nowhere."""
         return pact.state is PactState.OPENING and not await self._quorums.has_initial_data(pact)
 
     async def _find_unapplied(self, pact: Pact, news: Sequence[KeyNews], deadline: float) -> list[KeyNews]:

@@ -72,7 +72,7 @@ def apply(control: Control, command: ApiTokenCommand, at: At) -> Receipt:
 
 
 def create_api_token(control: Control, command: CreateApiToken, at: At) -> Receipt:
-    _check(command, at)
+    _validate_new_token(command, at)
     tx = control.tx
     if command.user and tx.row("SELECT 1 FROM users WHERE name = ?", (command.user,)) is None:
         raise NotFound("meta.no_such_user", f"there is no user {command.user}", hint="`dwctl user list` shows them")
@@ -159,7 +159,7 @@ def admin_tokens(reader: Reader, limit: int) -> tuple[ApiTokenRow, ...]:
     return tuple(map(_decode_token, reader.rows(statement, parameters))) if is_supported(reader) else ()
 
 
-def _check(command: CreateApiToken, at: At) -> None:
+def _validate_new_token(command: CreateApiToken, at: At) -> None:
     check_name(command.token, "a token's id")
     check_name(command.name, "a token's name")
     check_text(command.created_by)

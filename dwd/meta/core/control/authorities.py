@@ -53,16 +53,16 @@ def apply(control: Control, command: AuthorityCommand, at: At) -> Receipt:
     """Applies a CA rotation command, or raises DwError before the first write."""
     match command:
         case StageAuthority():
-            return _stage(control, command, at)
+            return _stage_authority(control, command, at)
         case SwitchAuthority():
-            return _switch(control, command, at)
+            return _switch_signer(control, command, at)
         case DropAuthority():
-            return _drop(control, command, at)
+            return _drop_authority(control, command, at)
         case _:
             assert_never(command)
 
 
-def _stage(control: Control, command: StageAuthority, at: At) -> Receipt:
+def _stage_authority(control: Control, command: StageAuthority, at: At) -> Receipt:
     if _NAME.fullmatch(command.name) is None:
         raise InvalidArgument("meta.authority_name", "an authority's name has 16 hex digits")
     check_blob(command.certificate, command.sealed_key)
@@ -74,11 +74,11 @@ def _stage(control: Control, command: StageAuthority, at: At) -> Receipt:
     require_current_key(control, command.sealed_key)
     if len(existing) >= BESIDE_MAX:
         raise Busy("meta.authorities", f"there may be {BESIDE_MAX} authorities beside the one that signs")
-    _put(control, command.name, command.certificate, command.sealed_key, AuthorityState.NEW, at)
+    _insert_authority(control, command.name, command.certificate, command.sealed_key, AuthorityState.NEW, at)
     return Receipt(index=at.index, stamp=at.stamp)
 
 
-def _switch(control: Control, command: SwitchAuthority, at: At) -> Receipt:
+def _switch_signer(control: Control, command: SwitchAuthority, at: At) -> Receipt:
     new = next((row for row in rows(control.tx) if row.name == command.name), None)
     present = control.tx.row("SELECT authority_certificate FROM cluster")
     if new is None and any(row.name == command.old for row in rows(control.tx)):
@@ -90,11 +90,11 @@ def _switch(control: Control, command: SwitchAuthority, at: At) -> Receipt:
         "UPDATE cluster SET authority_certificate = ?, sealed_authority_key = ?", (new.certificate, new.sealed_key)
     )
     control.tx.run("DELETE FROM authorities WHERE name = ?", (new.name,))
-    _put(control, command.old, present[0], b"", AuthorityState.OLD, at)
+    _insert_authority(control, command.old, present[0], b"", AuthorityState.OLD, at)
     return Receipt(index=at.index, stamp=at.stamp)
 
 
-def _drop(control: Control, command: DropAuthority, at: At) -> Receipt:
+def _drop_authority(control: Control, command: DropAuthority, at: At) -> Receipt:
     if all(row.name != command.name for row in rows(control.tx)):
         return Receipt(index=at.index, stamp=at.stamp, existed=True)
     _require_members(control, command.nodes)
@@ -103,7 +103,9 @@ def _drop(control: Control, command: DropAuthority, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp)
 
 
-def _put(control: Control, name: str, certificate: bytes, key: bytes, state: AuthorityState, at: At) -> None:
+def _insert_authority(
+    control: Control, name: str, certificate: bytes, key: bytes, state: AuthorityState, at: At
+) -> None:
     control.tx.run("INSERT INTO authorities VALUES (?, ?, ?, ?, ?)", (name, certificate, key, state, at.stamp))
     control.touched.add(Part.TOPOLOGY)
 

@@ -24,16 +24,19 @@ class Saved:
     noun: str
     resumed: Resumed = Resumed.AT_ONCE
     progress: tuple[str, ...] = ()
-    """Fields that change automatically. They are omitted, so that they do not trigger a new control group archive."""
+    """The fields that change automatically. Backups omit them, so that their changes do not cause a new archive."""
     bucket_stamp: str = ""
-    """The field that holds a bucket's creation timestamp. A restore sets it to that of the restored bucket."""
+    """The field that holds a bucket's creation timestamp. A restore sets it to the restored bucket's timestamp."""
     merged: bool = False
     """Whether writes are merged into the record. If so, it is restored even if it already exists."""
 
 
 @frozen(kw_only=False)
 class LeftOut:
-    """Marks data that backups omit. If the lost cluster had any, a restore shows `to_do` to the operator."""
+    """Marks data that backups omit.
+
+    If the lost cluster had such data, a restore shows the instructions in `to_do` to the operator.
+    """
 
     reason: str
     to_do: str = ""

@@ -70,7 +70,10 @@ class AddNode:
 
 @frozen
 class UpdateNode:
-    """Stores what a node reports at startup. A `version_newest` of 0 means the oldest. Refused: NotFound."""
+    """Stores what a node reports at startup. Refused: NotFound.
+
+    `version_newest` is the newest group version that the node supports. 0 stands for the oldest version.
+    """
 
     node: NodeId
     addresses: NodeAddresses
@@ -586,9 +589,9 @@ class RenewOperator:
 
 @frozen
 class RevokeOperator:
-    """Revokes an operator. Each node rejects the operator's certificates once it has applied this.
+    """Revokes an operator. Each node rejects the operator's certificates once it has applied this command.
 
-    Receipt.existed means that they were already revoked. Refused: NotFound; SafetyRefused meta.last_admin.
+    Receipt.existed means that the operator was already revoked. Refused: NotFound; SafetyRefused meta.last_admin.
     """
 
     name: str
@@ -619,7 +622,7 @@ class CreateApiToken:
 
 @frozen
 class RevokeApiToken:
-    """Revokes an API token. Each node rejects it once it has applied this.
+    """Revokes an API token. Each node rejects the token once it has applied this command.
 
     Receipt.existed means that it was already revoked. Refused: NotFound.
     """
@@ -684,7 +687,10 @@ class BeginResharding:
 
 @frozen
 class NoteResharding:
-    """Records that a voter is ready for the old shards to close or, with `born`, that it runs the new ones."""
+    """Records one voting node's progress in a shard split or merge.
+
+    Without `born`, the node is ready for the old shards to close. With `born`, it is running the new shards.
+    """
 
     resharding: int
     node: NodeId
@@ -693,14 +699,17 @@ class NoteResharding:
 
 @frozen
 class PublishResharding:
-    """Replaces the old shards in the map with the new ones, each of which must have committed under its own leader."""
+    """Replaces the old shards in the shard map with the new shards.
+
+    Each new shard must already have committed an entry under its own leader.
+    """
 
     resharding: int
 
 
 @frozen
 class EndResharding:
-    """Deletes a resharding that was published, or that its first parent shard has aborted."""
+    """Deletes the record of a split or merge, after it was published or its first old shard aborted it."""
 
     resharding: int
 

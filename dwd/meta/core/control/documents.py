@@ -2,8 +2,8 @@
 
     bucket_documents   bucket, kind | document, changed
 
-The table exists from control group version 5. Documents are opaque, except for what the bucket's row
-reports (`VERSIONING`, `OBJECT_LOCK`, when `RULES` changed). Deleting a bucket deletes all but its classification
+The table exists from control group version 5. Documents are opaque bytes, but a bucket's row shows its versioning,
+its object lock, and when its content rules changed. Documents are deleted with the bucket, except its classification
 (`dwd.meta.core.control.protections`).
 """
 
@@ -93,7 +93,7 @@ def set_document(control: Control, command: DocumentCommand, at: At) -> Receipt:
 
 
 def _check_lock(control: Control, command: DocumentCommand) -> None:
-    """Checks that object lock has versioning, and that neither is then turned off.
+    """Checks that object lock is only enabled on a versioned bucket, and that neither is turned off afterward.
 
     Raises Conflict or InvalidArgument.
     """

@@ -122,7 +122,7 @@ def lease_job(control: Control, command: LeaseJob, at: At) -> Receipt:
         raise InvalidArgument("job.lease", f"a lease takes 1 to {LEASE_MS_MAX} ms")
     row = control.tx.row("SELECT state, runner, lease_until, epoch FROM jobs WHERE job = ?", (command.job,))
     if row is None:
-        raise _job_not_found(command.job)
+        raise _not_found_error(command.job)
     state, runner, until, epoch = row
     if state not in LEASABLE:
         raise Conflict("job.not_leasable", f"job {job_name(command.job)} is {JobState(state).name.lower()}")
@@ -198,7 +198,7 @@ def finish_job(control: Control, command: FinishJob, at: At) -> Receipt:
 def apply_job_request(control: Control, command: AskJob, at: At) -> Receipt:
     row = control.tx.row("SELECT state, epoch FROM jobs WHERE job = ?", (command.job,))
     if row is None:
-        raise _job_not_found(command.job)
+        raise _not_found_error(command.job)
     state = JobState(row[0])
     if state in OVER:
         raise Conflict("job.over", f"job {job_name(command.job)} is {state.name.lower()}")
@@ -247,5 +247,5 @@ def _validate_new_job(command: CreateJob) -> None:
         raise InvalidArgument("job.plan_hash", "the hash is not that of the plan")
 
 
-def _job_not_found(job: JobId) -> NotFound:
+def _not_found_error(job: JobId) -> NotFound:
     return NotFound("job.not_found", f"there is no job {job_name(job)}", hint="`dwctl job list --all` shows them")

@@ -15,7 +15,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At
 
 LAYOUTS_MAX = 64
-"""The maximum number of layouts in use. At the limit, a new one waits until rebalancing has retired old ones."""
+"""The maximum number of layouts in use. At the limit, a new layout must wait for rebalancing to retire others."""
 LAYOUT_BYTES_MAX = COMMAND_BYTES_MAX - 64 * KIB
 """The size limit of one layout, which must fit in a command."""
 LAYOUTS_BYTES_MAX = MESSAGE_BYTES_MAX * 3 // 4

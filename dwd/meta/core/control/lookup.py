@@ -12,7 +12,7 @@ NODES, DEVICES = "dwctl node list", "dwctl device list"
 
 
 def node_named(topology: Topology, wanted: str) -> NodeRow:
-    """Returns the node. Raises NotFound, or InvalidArgument if the id prefix is ambiguous."""
+    """Returns the node with this name or ID prefix. Raises NotFound, or InvalidArgument if the prefix is ambiguous."""
     by_name = {row.name: row for row in topology.nodes}
     if wanted in by_name:
         return by_name[wanted]
@@ -32,7 +32,7 @@ def zone_named(topology: Topology, wanted: str) -> tuple[NodeRow, ...]:
 
 
 def device_named(topology: Topology, wanted: str) -> DeviceRow:
-    """Returns the device. Raises NotFound, or InvalidArgument if the id prefix is ambiguous."""
+    """Returns the device with this ID prefix. Raises NotFound, or InvalidArgument if the prefix is ambiguous."""
     by_id = {hex_id(row.device): row for row in topology.devices}
     labels = {text: f"of {node_name(topology, row.node)}" for text, row in by_id.items()}
     return by_id[resolve_id_prefix(wanted, labels, what="device", see=DEVICES)]

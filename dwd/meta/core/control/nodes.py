@@ -124,7 +124,7 @@ def remove_node(control: Control, command: RemoveNode, at: At) -> Receipt:
     if row is not None and row[1] == NodeStanding.ACTIVE:
         raise SafetyRefused("meta.node_is_active", f"node {row[0]} is active", hint="drain it first")
     if row is not None:
-        _remember_removed(control, command.node, row[0], at)
+        _record_removed_node(control, command.node, row[0], at)
     control.tx.run("DELETE FROM nodes WHERE node = ?", (command.node,))
     settings.delete_overrides(control, Scope(node=command.node))
     existed = row is not None
@@ -133,7 +133,7 @@ def remove_node(control: Control, command: RemoveNode, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, existed=existed)
 
 
-def _remember_removed(control: Control, node: NodeId, name: str, at: At) -> None:
+def _record_removed_node(control: Control, node: NodeId, name: str, at: At) -> None:
     control.tx.run("INSERT OR REPLACE INTO removed_nodes VALUES (?, ?, ?)", (node, name, at.stamp))
     control.tx.run(
         "DELETE FROM removed_nodes WHERE node IN"
@@ -181,12 +181,12 @@ def add_device(control: Control, command: AddDevice, at: At) -> Receipt:
         raise InvalidArgument("meta.device_weight", "weight and capacity are not negative")
     check_text(command.rack, command.zone)
     _require_node(control, command.node)
-    existing = _device(control, command.device)
+    existing = _find_device(control, command.device)
     if existing is not None and existing[0] != command.node:
         raise Conflict("meta.device_elsewhere", "a device of this id belongs to another node", node=existing[0])
 
     if existing is None:
-        _require_room(control, command.node)
+        _check_device_limit(control, command.node)
         control.tx.run(
             "INSERT INTO devices VALUES (?, ?, ?, ?, ?, ?, '', ?, ?, 0)",
             (
@@ -252,7 +252,7 @@ def return_device(control: Control, command: ReturnDevice, at: At) -> Receipt:
         owner_is_up = control.tx.row("SELECT 1 FROM nodes WHERE node = ? AND liveness = ?", (owner, Liveness.UP))
         if owner_is_up and state not in {DeviceState.FAILED, *FINAL_STATES}:
             raise Conflict("meta.device_elsewhere", "the device works on another node", node=owner)
-        _require_room(control, command.node)
+        _check_device_limit(control, command.node)
 
     control.tx.run(
         "UPDATE devices SET node = ?, state = ?, state_since = ?, reason = '', draining = max(draining, ?)"
@@ -263,20 +263,20 @@ def return_device(control: Control, command: ReturnDevice, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, existed=True)
 
 
-def _require_room(control: Control, node: NodeId) -> None:
+def _check_device_limit(control: Control, node: NodeId) -> None:
     count = control.tx.row("SELECT count(*) FROM devices WHERE node = ?", (node,)) or (0,)
     if count[0] >= DEVICES_PER_NODE_MAX:
         raise Busy("meta.devices", f"a node may have {DEVICES_PER_NODE_MAX} devices")
 
 
 def _require_device(control: Control, device: DeviceId) -> tuple[int, int]:
-    row = _device(control, device)
+    row = _find_device(control, device)
     if row is None:
         raise NotFound("meta.no_such_device", f"device {hex_id(device)} is not of this cluster")
     return row
 
 
-def _device(control: Control, device: DeviceId) -> tuple[int, int] | None:
+def _find_device(control: Control, device: DeviceId) -> tuple[int, int] | None:
     """Returns the device's node and state, or None if it is unknown."""
     row = control.tx.row("SELECT node, state FROM devices WHERE device = ?", (device,))
     return None if row is None else (row[0], row[1])

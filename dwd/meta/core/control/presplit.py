@@ -1,7 +1,7 @@
 """Computes a cluster's initial shards by dividing the space of bucket names evenly.
 
 A boundary never falls inside a bucket. In `shard_key`, a NUL follows the bucket name, and sorts before every character
-of a name. So each bucket stays in one shard until that is split.
+of a name. So each bucket stays in one shard until that shard is split.
 """
 
 from __future__ import annotations

@@ -47,14 +47,17 @@ class RecordEvent:
     causes: tuple[Cause, ...] = ()
     """The possible causes. The first match is used; if none matches, the cause is the job that sent the command."""
     by: str = ""
-    """Who asked for it."""
+    """Who requested the action that the event describes."""
     key: str = ""
     """An idempotency key. Jobs need none, since their events are deduplicated by kind and subjects."""
 
 
 @frozen
 class EventRow:
-    """One event. Numbers rise by one in the order of the control group's log; `cause` is a lower number, or 0."""
+    """One stored event. Events are numbered consecutively, in the order of the control group's log.
+
+    `cause` is the number of the earlier event that caused this event, or 0.
+    """
 
     event: int
     unix_ms: int
@@ -78,14 +81,14 @@ class EventsAnswer:
 
 @frozen
 class ListEvents(Query[EventsAnswer]):
-    """Asks for the first events that fit every condition, or with `latest` for the last ones."""
+    """Asks for the oldest events that match every condition, or for the newest if `latest` is set."""
 
     after: int = 0
     before: int = 0
     """The exclusive upper bound on event numbers, or 0 for none."""
     since_unix_ms: int = 0
     about: tuple[str, ...] = ()
-    """An event has to be about all of these."""
+    """The subjects to filter by. An event matches only if it has all of them."""
     kinds: tuple[str, ...] = ()
     """The kinds to include, with their subkinds. An empty tuple matches all."""
     severity: Severity = Severity.INFO

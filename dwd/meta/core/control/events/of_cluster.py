@@ -1,4 +1,7 @@
-"""The events that commands about layouts, settings, buckets and the shard map imply."""
+"""Derives the events for commands about layouts, settings, buckets and the shard map.
+
+Each public function is named after a command and yields that command's events. It does not apply the command.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The events that job commands cause. Progress reports cause none, because they come every second."""
+"""Derives the events for job commands. Progress reports cause no events, because they come every second.
+
+Each public function is named after a command and yields that command's events. It does not apply the command.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ from dwd.meta.core.tx import Reader
 
 DECISIONS = ("autopilot.decided", "shard.decided")
 DECISION_MS = 60_000
-"""How long after a decision a new job about the same subject counts as its effect."""
+"""If a job starts within this time of an automatic decision about the same subject, the decision is its cause."""
 VALUE_CHARACTERS_MAX = 48
 _NODES = frozenset({"node", "successor", "from", "to"})
 _SUBJECT_BUILDERS = {"bucket": subjects.bucket, "zone": subjects.zone}
@@ -77,7 +80,7 @@ def ask_job(reader: Reader, command: AskJob) -> Iterator[RecordEvent]:
 
 
 def _make_job_event(reader: Reader, job: int, kind: str, words: str) -> Iterator[RecordEvent]:
-    """Yields an event about the job and what its arguments name, if there is such a job."""
+    """Yields an event if the job exists. Its subjects are the job and the resources that the job's arguments name."""
     row = reader.row("SELECT kind, arguments FROM jobs WHERE job = ?", (job,))
     if row is None:
         return

@@ -1,4 +1,7 @@
-"""The events that commands about nodes and devices imply."""
+"""Derives the events for commands about nodes and devices.
+
+A function that is named after a command yields that command's events. It does not apply the command.
+"""
 
 from __future__ import annotations
 

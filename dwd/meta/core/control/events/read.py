@@ -37,7 +37,7 @@ def page(reader: Reader, query: ListEvents) -> EventsAnswer:
 def _read_page(reader: Reader, query: ListEvents) -> EventsAnswer:
     ends = reader.row("SELECT (SELECT min(event) FROM events), (SELECT max(event) FROM events)") or (0, 0)
     oldest, newest = ends[0] or 0, ends[1] or 0
-    after = max(query.after, _last_before(reader, query.since_unix_ms, oldest, newest))
+    after = max(query.after, _find_last_before(reader, query.since_unix_ms, oldest, newest))
     conditions = ["event > ?", "event < ?", "severity >= ?", table.kinds_condition(query.kinds)]
     values: list[Value] = [
         after,
@@ -62,8 +62,11 @@ def _read_page(reader: Reader, query: ListEvents) -> EventsAnswer:
     return EventsAnswer(events=tuple(rows[::-1] if query.latest else rows), more=more, oldest=oldest, newest=newest)
 
 
-def _last_before(reader: Reader, unix_ms: int, oldest: int, newest: int) -> int:
-    """Bisects for the last event before that time: times never go back, but numbers may have gaps."""
+def _find_last_before(reader: Reader, unix_ms: int, oldest: int, newest: int) -> int:
+    """Finds the number of the last event before `unix_ms` by binary search.
+
+    Event times never decrease, but event numbers may have gaps.
+    """
     low, high = oldest - 1, newest if unix_ms else 0
     while low < high:
         middle = (low + high + 1) // 2

@@ -1,4 +1,4 @@
-"""Seeds the event history with the earlier events that the control group's rows still show."""
+"""Fills a new event history with the past events that can be reconstructed from the control group's rows."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dwd.meta.core.tx import Tx, has_table
 
 
 def upgrade(tx: Tx) -> None:
-    """Creates the control group's tables; shards have none."""
+    """Creates the event tables in the control group, and adds past events. Does nothing in other groups."""
     if not has_table(tx, "jobs"):
         return
     table.create(tx)

@@ -48,7 +48,10 @@ CAUSES_MAX = 8
 TEXT_CHARACTERS_MAX = 400
 BY_CHARACTERS_MAX = 128
 TRIMMED_ROWS_MAX = 2 * SUBJECTS_MAX
-"""Roughly the most old rows that one new event deletes. It is more than an event adds, but still quick."""
+"""Roughly the most old rows that are deleted when an event is added.
+
+This exceeds the rows that one event can add, but is small enough to delete quickly.
+"""
 SEARCHED_MAX = 2_000
 """The number of a subject's latest events that are searched for a cause."""
 _KIND = re.compile(r"[a-z][a-z0-9_]*(\.[a-z][a-z0-9_]*)*")
@@ -104,12 +107,12 @@ def is_subject(subject: str) -> bool:
 
 def find_by_key(reader: Reader, key: str) -> int:
     """Returns the number of the event with this key, or 0."""
-    row = reader.row("SELECT event FROM events WHERE key = ?", (_digest(key),)) if key else None
+    row = reader.row("SELECT event FROM events WHERE key = ?", (_hash_key(key),)) if key else None
     return 0 if row is None else int(row[0])
 
 
 def append(tx: Tx, event: RecordEvent, unix_ms: int) -> int:
-    """Writes the event, removes some that are too old or too many, and returns its number."""
+    """Writes the event and returns its number. Also deletes some old events that exceed the age or row limit."""
     last = tx.row("SELECT event, unix_ms, elapsed_ms, rows_before, about FROM events ORDER BY event DESC LIMIT 1")
     number, elapsed_ms, rows_before = 1, 0, 0
     if last is not None:
@@ -129,7 +132,7 @@ def append(tx: Tx, event: RecordEvent, unix_ms: int) -> int:
             event.severity,
             cause,
             _sanitize_text(event.by, BY_CHARACTERS_MAX),
-            _digest(event.key) if event.key else None,
+            _hash_key(event.key) if event.key else None,
             elapsed_ms,
             rows_before,
         ),
@@ -179,7 +182,7 @@ def _trim(tx: Tx, elapsed_ms_min: int, rows_before_min: int) -> None:
 
 
 def _remove(tx: Tx, number: int, about: str) -> int:
-    """Removes an event, and returns how many rows it took."""
+    """Deletes an event, and returns the number of rows deleted from both tables."""
     ((removed,),) = tx.rows("SELECT rows_before FROM events ORDER BY event LIMIT 1")
     subjects = [(subject, number) for subject in subjects_of(about)]
     tx.run_many("DELETE FROM event_subjects WHERE subject = ? AND event = ?", subjects)
@@ -190,7 +193,7 @@ def _remove(tx: Tx, number: int, about: str) -> int:
     return rows
 
 
-def _digest(key: str) -> bytes:
+def _hash_key(key: str) -> bytes:
     return hashlib.sha256(key.encode()).digest()[:16]
 
 
@@ -211,7 +214,10 @@ def record_event(control: Control, command: RecordEvent, at: At, fence: Fence | 
 
 
 def write(control: Control, events: Iterable[RecordEvent], at: At, fence: Fence | None) -> int:
-    """Appends the events, as effects of the job that sent the command if one did. Returns the last number, or 0."""
+    """Appends the events, and returns the number of the last one, or 0 if there are none.
+
+    If a job sent the command, `fence` names that job, and the events are attributed to it.
+    """
     number = 0
     for event in events:
         number = append(control.tx, event if fence is None else _attribute_to_job(event, fence), stamp_ms(at.stamp))

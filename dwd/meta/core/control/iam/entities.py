@@ -1,6 +1,6 @@
 """The edits of IAM entities, and the names of their attributes.
 
-An entity is a set of attributes with text values. One named KIND:NAME refers to another entity.
+An entity is a set of attributes with text values. An attribute named KIND:NAME refers to another entity.
 
     policy     created, document
     provider   created, issuer, audiences, authority, keys
@@ -48,7 +48,7 @@ class Entity(IntEnum):
         return self in {Entity.USER, Entity.KEY}
 
     def reference(self, name: str) -> str:
-        """Returns the attribute by which other entities refer to one of this kind."""
+        """Returns the attribute name, KIND:NAME, by which other entities refer to the entity `name` of this kind."""
         return f"{self.label}:{name}"
 
     def list_referenced(self, attributes: Attributes) -> list[str]:

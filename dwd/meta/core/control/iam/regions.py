@@ -1,10 +1,11 @@
 """Replicates IAM entities between regions, with one CRDT field (note) per attribute. The last writer wins.
 
 Users and keys have these fields in their own replicated records (accounts), so a key never arrives without its limits.
-Other entities are stored as user accounts under names that no user can have. A region below version 19 forwards those.
+Other entities are stored as user accounts under names that no user can have. A region below version 19 forwards these
+accounts.
 
-Such a region would ignore limits. So a user or key with limits is also marked as disabled, with the value LIMITED,
-which only later versions disregard.
+A region below version 19 would ignore the limits of a user or key. So a user or key with limits is also marked as
+disabled, with the value LIMITED. From version 19 on, that value does not count as disabled.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ def account_of(reader: Reader, kind: Entity, name: str) -> Account:
 
 
 def was_key_shared(reader: Reader, name: str) -> bool:
-    """Returns whether regions share a key with this id, or have done so."""
+    """Returns whether an access key with this ID is replicated between regions, or ever was."""
     return accounts.is_replicated(reader) and bool(account_of(reader, Entity.KEY, name).notes.seen)
 
 
@@ -48,9 +49,12 @@ def disabled_field(reader: Reader, kind: Entity, name: str, *, disabled: bool) -
 
 
 def notes_of(reader: Reader, kind: Entity, name: str, only: Iterable[str] | None = None) -> dict[str, str | None]:
-    """Returns the field changes that copy the local attributes, or `only` some, to the replicated record."""
+    """Returns the field changes that copy an entity's local attributes to its replicated record.
+
+    If `only` is given, just the attributes that it names are copied.
+    """
     attributes = table.attributes(reader, kind, name)
-    changed = {*attributes, *_attributes(account_of(reader, kind, name).notes)} if only is None else only
+    changed = {*attributes, *_extract_attributes(account_of(reader, kind, name).notes)} if only is None else only
     return {_NOTE + key: attributes.get(key) for key in changed}
 
 
@@ -63,7 +67,7 @@ def share(control: Control, kind: Entity, name: str, at: At, only: Iterable[str]
 
 
 def share_existing(control: Control, at: At) -> None:
-    """Shares the entities that a cluster has when it becomes a region, apart from users and keys."""
+    """Records the existing IAM entities for replication when a cluster becomes a region. Skips users and keys."""
     for kind in _PREFIXES:
         for name in table.names(control.tx, kind):
             share(control, kind, name, at)
@@ -71,25 +75,29 @@ def share_existing(control: Control, at: At) -> None:
 
 def apply_replicated(control: Control, account: Account) -> None:
     """Updates the local IAM table from a replicated record after a merge."""
-    kind, name = _entity(account)
+    kind, name = _identify_entity(account)
     exists = account.notes.values(_BIRTHS.get(kind, _NOTE + CREATED))
-    table.write(control, kind, name, _attributes(account.notes) if exists else {})
+    table.write(control, kind, name, _extract_attributes(account.notes) if exists else {})
 
 
 def list_unapplied(reader: Reader) -> list[Account]:
-    """Returns the accounts whose attributes arrived before the table existed."""
+    """Returns the replicated records whose IAM attributes arrived before the local IAM table existed."""
     statement = """SELECT kind, name FROM accounts WHERE kind != ? AND instr(notes, '"iam:') ORDER BY 1, 2"""
     rows = list(reader.rows(statement, (AccountKind.BUCKET,))) if accounts.is_replicated(reader) else []
     records = (accounts.find(reader, AccountKind(kind), name) for kind, name in rows)
-    return [record for record in records if table.attributes(reader, *_entity(record)) != _attributes(record.notes)]
+    return [
+        record
+        for record in records
+        if table.attributes(reader, *_identify_entity(record)) != _extract_attributes(record.notes)
+    ]
 
 
-def _entity(account: Account) -> tuple[Entity, str]:
+def _identify_entity(account: Account) -> tuple[Entity, str]:
     if account.kind is AccountKind.KEY:
         return Entity.KEY, account.name
     kind = next((kind for kind, prefix in _PREFIXES.items() if account.name.startswith(prefix)), Entity.USER)
     return kind, account.name.removeprefix(_PREFIXES.get(kind, ""))
 
 
-def _attributes(notes: Notes) -> dict[str, str]:
+def _extract_attributes(notes: Notes) -> dict[str, str]:
     return {note.name.removeprefix(_NOTE): note.value for note in notes.kept if note.name.startswith(_NOTE)}

@@ -94,7 +94,7 @@ def apply_edit(control: Control, edit: IamEdit) -> None:
     tx, kind, name = control.tx, edit.kind, edit.name
     check_name(name, f"the name of a {kind.label}")
     if edit.verb is Verb.CREATE:
-        _require_free(tx, kind, name)
+        _require_creatable(tx, kind, name)
     elif not _exists(tx, kind, name):
         raise not_found(kind, name)
     if edit.verb is Verb.DELETE:
@@ -130,7 +130,7 @@ def _is_built_in(kind: Entity, name: str) -> bool:
     return kind is Entity.POLICY and name in BUILT_IN_POLICIES
 
 
-def _require_free(reader: Reader, kind: Entity, name: str) -> None:
+def _require_creatable(reader: Reader, kind: Entity, name: str) -> None:
     if kind.has_own_table or _exists(reader, kind, name) or _is_built_in(kind, name):
         raise AlreadyExists("iam.exists", f"{kind.label} {name} already exists", hint="choose another name")
     if len(names(reader, kind)) >= ENTITIES_MAX:

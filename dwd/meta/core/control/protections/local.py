@@ -27,12 +27,15 @@ class Classified:
     name: str
     before: Classification
     seen: bool
-    """Whether the command names the value that it replaces. Other commands, such as restores, can only add."""
+    """Whether the command states the classification that it replaces, and so may remove protections.
+
+    Other commands, such as restores, can only add protections.
+    """
 
 
 @frozen
 class Switched:
-    """A framework that a command enables or disables."""
+    """A compliance framework that a command enables or disables."""
 
     name: str
     framework: Framework
@@ -42,7 +45,7 @@ class Switched:
 
 
 def find_affected(reader: Reader, command: commands.ClusterCommand) -> list[Classified | Switched]:
-    """Returns the protections that a command is about to touch, as they are before it."""
+    """Returns the protections that a command will affect, in their state before the command is applied."""
     affected: list[Classified | Switched] = [
         Classified(name=name, before=before, seen=seen)
         for name, seen in _affected_names(command)
@@ -57,7 +60,10 @@ def find_affected(reader: Reader, command: commands.ClusterCommand) -> list[Clas
 
 
 def finish_change(control: Control, one: Classified | Switched, at: At) -> None:
-    """Merges, stores and replicates a protection after its command has succeeded, and records what ended."""
+    """Merges, stores and replicates a protection after its command has succeeded.
+
+    Also records in the event history which protections the command ended.
+    """
     if isinstance(one, Switched):
         regions.share_framework(control, one.name, one.framework, at, on=one.on)
         if one.was_on and not one.on:
@@ -87,9 +93,9 @@ def _affected_names(command: commands.ClusterCommand) -> Iterator[tuple[str, boo
 
 
 def _change_all_buckets(control: Control, before: Classification, after: Classification, at: At) -> None:
-    """Applies a cluster-wide change, starting or ending holds in all buckets at once.
+    """Applies a cluster-wide change, starting or ending legal holds in all buckets at once.
 
-    The caller sets retentions, because a bucket may have its own.
+    Setting the buckets' retention periods is left to the caller, because a bucket may have its own period.
     """
     _ = stored.write(control, ALL_BUCKETS, after, at)
     changed = {item.data_class for item in {*before.holds} ^ {*after.holds}}
@@ -106,7 +112,11 @@ def _change_all_buckets(control: Control, before: Classification, after: Classif
 
 
 def _add_inherited(before: Classification, after: Classification, cluster: Classification) -> Classification:
-    """Adds the cluster's holds, and its retention for each newly added class that has none of its own."""
+    """Returns `after` with the cluster-wide protections that the bucket inherits.
+
+    These are the legal holds on its data classes, and the retention period of each newly added class for which the
+    bucket sets no period.
+    """
     classes = after.possible_classes()
     gained = classes - before.possible_classes() - {item.data_class for item in after.retentions if not item.everywhere}
     inherited = Classification(
