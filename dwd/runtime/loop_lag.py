@@ -44,7 +44,7 @@ class LoopLag:
         return max(self._recent, default=0.0)
 
     def sustained_seconds(self) -> float:
-        """Returns the median of the last five delays, which a single pause does not raise."""
+        """Returns the median of the last five delays, so that a single pause does not affect the result."""
         return sorted([0.0] * 5 + list(self._recent)[-5:])[-3]
 
     async def run(self) -> None:

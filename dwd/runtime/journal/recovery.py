@@ -49,7 +49,10 @@ class Damage:
 
 @frozen
 class SegmentBegun:
-    """Marks the start of a segment's batches. If the header is invalid, `header` is None and a Damage precedes this."""
+    """Marks the start of a segment's batches.
+
+    If the segment's header is invalid, `header` is None and the previous event is a Damage.
+    """
 
     segment: int
     header: SegmentHeader | None
@@ -85,7 +88,7 @@ class Recovery:
             raise Corrupt("journal.mixed", "found segments of more than one journal in the same directory")
         self.unfinished: list[Path] = []
         """Empty segments without a header, left by a power loss during creation. The caller must remove them."""
-        self._leave_out_unfinished()
+        self._exclude_unfinished_segments()
         self.journal = next(iter(journal_ids), None)
         if self._segments and self.journal is None:
             raise Corrupt(
@@ -148,10 +151,10 @@ class Recovery:
             return None
         return header if header.segment == number else None
 
-    def _leave_out_unfinished(self) -> None:
+    def _exclude_unfinished_segments(self) -> None:
         remaining: list[_Segment] = []
         for segment in self._segments:
-            if segment.header is None and _is_empty(self._files, segment.path):
+            if segment.header is None and _is_segment_empty(self._files, segment.path):
                 self.unfinished.append(segment.path)
             else:
                 remaining.append(segment)
@@ -192,7 +195,7 @@ def _damage_from_gap(verdict: DamageKind, gap: Gap) -> Damage:
     )
 
 
-def _is_empty(files: Files, path: Path) -> bool:
+def _is_segment_empty(files: Files, path: Path) -> bool:
     """Returns whether the file contains only zeros after the header page."""
     with contextlib.closing(files.open(path)) as file:
         offset, size = HEADER_BYTES, file.size()

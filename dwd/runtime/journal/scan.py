@@ -56,7 +56,8 @@ class Gap:
 class SegmentScan:
     """Iterates over a segment's batches and gaps in order.
 
-    Afterwards `offset` and `sequence` are those of the next batch to write, unless the scan ended in a gap.
+    After the iteration, `offset` and `sequence` give the position and number of the next batch to write, unless the
+    scan ended in a gap.
     """
 
     def __init__(
@@ -101,10 +102,14 @@ class SegmentScan:
             self._sequence_known = True
 
     def _is_superseded(self) -> bool:
+        """Returns whether the current sequence number already belongs to the next segment."""
         return self._sequence_end is not None and self.sequence >= self._sequence_end
 
     def _read_batch(self) -> ScannedBatch | BatchHead | None:
-        """Returns the batch at `offset`, only its header if a payload is corrupt, or None if the header is invalid."""
+        """Reads and verifies the batch at `offset`.
+
+        Returns only the batch's header if a payload is corrupt, and None if the header is invalid.
+        """
         shape = decode_fixed_header(self._read(self.offset, BATCH_HEADER_BYTES), offset=self.offset, seed=self._seed)
         if shape is None or shape.sequence != self.sequence:
             return None
@@ -160,7 +165,10 @@ class SegmentScan:
         return True
 
     def _find_next_batch(self, start: int) -> tuple[int, int] | None:
-        """Returns (offset, sequence) of the first batch header from `start` on with a plausible later number."""
+        """Searches from `start` for the first valid batch header with a later, plausible sequence number.
+
+        Returns that batch's (offset, sequence), or None.
+        """
         sequence_max = (
             self.sequence + (self._size - self.offset) // BATCH_ALIGNMENT if self._sequence_known else 1 << 64
         )

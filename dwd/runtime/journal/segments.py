@@ -49,7 +49,7 @@ class SegmentPolicy(Protocol):
 
     @property
     def segment_bytes(self) -> int:
-        """Size of a full segment; a batch that would cross it begins the next one."""
+        """The size of a full segment. A batch that would exceed this size starts a new segment."""
         ...
 
     @property
@@ -68,7 +68,7 @@ class SegmentPolicy(Protocol):
         ...
 
     def committed(self, notes: Sequence[object]) -> None:
-        """Reports that the submissions with these notes are durable, in this order.
+        """Tells the owner that submissions have become durable. `notes` holds their `note` arguments, in write order.
 
         It runs before any waiter resumes, so that `opening` can describe exactly what earlier segments contain.
         """

@@ -38,7 +38,7 @@ QUEUE_BYTES_MAX = 64 * MIB
 QUEUE_FRAMES_MAX = FRAMES_PER_BATCH_MAX - 1
 """Leaves room for the padding frame."""
 BATCH_TARGET_BYTES = 16 * MIB
-"""A batch stops growing here; a single submission may be this large."""
+"""The size at which no more submissions are added to a batch. It is also the size limit of a single submission."""
 
 Done = Callable[[Sequence[Position], DwError | None], None]
 
@@ -68,7 +68,7 @@ class GroupCommitWriter:
         batch_bytes_target: int = BATCH_TARGET_BYTES,
         start_worker: StartWorker = start_thread,
     ) -> None:
-        """`on_fatal` is called on the loop, once, when a sync failed."""
+        """Starts the worker. If a sync fails, `on_fatal` is called once, on the event loop."""
         usable_bytes = appender.policy.segment_bytes - HEADER_BYTES
         if (
             batch_bytes_target + BATCH_HEADER_BYTES + BATCH_ALIGNMENT > usable_bytes
@@ -113,7 +113,7 @@ class GroupCommitWriter:
         order, even if the future was canceled.
         """
         size = sum(map(frame_bytes, frames))
-        self._admit(frames, size)
+        self._check_can_queue(frames, size)
         future = self._loop.create_future()
         self._queued_bytes += size
         self._queued_frames += len(frames)
@@ -130,7 +130,7 @@ class GroupCommitWriter:
             self._queue.put(None)
         await asyncio.shield(self._closed)
 
-    def _admit(self, frames: Sequence[Frame], size: int) -> None:
+    def _check_can_queue(self, frames: Sequence[Frame], size: int) -> None:
         if self._terminal_error is not None:
             raise self._terminal_error
         if not frames or size > self._batch_bytes_target or any(frame_bytes(f) > FRAME_BYTES_MAX for f in frames):
@@ -143,7 +143,7 @@ class GroupCommitWriter:
     def _commit_queued(self, first: _Submission | None, more: Callable[[], _Submission | None]) -> bool:
         """Writes, syncs and completes queued submissions on the worker thread. Returns False after closing."""
         while first is not None:
-            batch, first, closing = self._gather(first, more)
+            batch, first, closing = self._collect_batch(first, more)
             error = self._write(batch)
             self._call_on_loop(self._complete_batch, batch, error)
             if closing:
@@ -151,10 +151,10 @@ class GroupCommitWriter:
             if first is None:
                 return True
         self._appender.close()
-        self._call_on_loop(self._finish)
+        self._call_on_loop(self._signal_closed)
         return False
 
-    def _gather(
+    def _collect_batch(
         self, first: _Submission, more: Callable[[], _Submission | None]
     ) -> tuple[list[_Submission], _Submission | None, bool]:
         """Returns the next batch, the submission that did not fit, and whether a close was requested."""
@@ -217,6 +217,6 @@ class GroupCommitWriter:
                 submission.future.set_exception(error)
                 submission.future.exception()  # avoids a warning if the caller uses `done` and ignores the future
 
-    def _finish(self) -> None:
+    def _signal_closed(self) -> None:
         if self._closed is not None and not self._closed.done():
             self._closed.set_result(None)

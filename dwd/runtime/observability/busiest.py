@@ -24,11 +24,13 @@ CHANGES_MAX = 20
 ABSENT_SECONDS = 300.0
 """Prometheus considers a series stale after this long."""
 LEAD_FACTOR, LEAD_REQUESTS = 1.25, 2.0
-"""The lead that a value needs to replace another, so that similar values do not alternate."""
+"""How much busier a value must be to replace another value. The margin keeps similarly busy values from alternating."""
 
 
 class Busiest:
-    """Chooses the values of the label `name` in all counters and histograms. Owned by one event loop."""
+    """Decides which values of the label `name` get their own series in counters and histograms. Owned by one event
+    loop.
+    """
 
     def __init__(self, name: str) -> None:
         self.name = name

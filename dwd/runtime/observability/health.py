@@ -66,6 +66,7 @@ class Health:
         self._add(self._ready, name, check)
 
     def live(self) -> HealthReport:
+        """Runs the liveness checks."""
         return _run_checks(self._live)
 
     def check_startup(self) -> HealthReport:

@@ -107,5 +107,9 @@ def _compute_increase(before: Distribution | None, now: Distribution) -> Distrib
 
 
 def _limit_bucket_label(key: Key, requests: float) -> Key:
-    """Relabels a bucket as "other" unless it is among the whole node's busiest. Each process ranks only its own."""
+    """Relabels a bucket as "other" unless it is among the whole node's busiest.
+
+    Each process ranks only the buckets that it serves, so the limit must be applied again when their metrics are
+    merged.
+    """
     return tuple((name, BUCKETS.label(str(value), requests) if name == BUCKETS.name else value) for name, value in key)

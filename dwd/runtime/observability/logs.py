@@ -79,7 +79,11 @@ class LogBudget:
         self._buckets: dict[Hashable, _TokenBucket] = {}
 
     def admit(self, kind: Hashable) -> int | None:
-        """Returns None to suppress the line, or else the number of lines of this kind suppressed just before it."""
+        """Decides whether a line of this kind may be logged.
+
+        Returns None if the line must be suppressed. Otherwise returns how many such lines were suppressed since the
+        last one logged.
+        """
         with self._lock:
             bucket, now = self._get_bucket(kind), self._monotonic()
             bucket.level, bucket.at = min(BURST_BYTES, bucket.level + (now - bucket.at) * BYTES_PER_SECOND), now
@@ -134,17 +138,17 @@ def configure(
         structlog.contextvars.merge_contextvars,
         structlog.processors.add_log_level,
         structlog.processors.TimeStamper(fmt="iso", utc=True),
-        *([_stamp_node(node)] if node else []),
+        *([_build_node_processor(node)] if node else []),
         redact,
     ]
     budget = LogBudget(clock.monotonic if clock else time.monotonic)  # noqa: TID251 - SystemClock is a layer above
     structlog.configure(
-        processors=[_rate_limit(budget, [*shared[:2], _stamp_logger_name, *shared[2:], *render])],
+        processors=[_build_rate_limiter(budget, [*shared[:2], _add_logger_name, *shared[2:], *render])],
         wrapper_class=structlog.make_filtering_bound_logger(level.number),
         logger_factory=lambda *arguments: _LineWriter(target, str(arguments[0]) if arguments else "dwd"),
         cache_logger_on_first_use=True,
     )
-    _adopt_standard_logging(target, budget, shared, render, max(level.number, logging.WARNING))
+    _redirect_standard_logging(target, budget, shared, render, max(level.number, logging.WARNING))
 
 
 def render_line(event: str, **fields: object) -> str:
@@ -155,7 +159,7 @@ def render_line(event: str, **fields: object) -> str:
     return str(line)
 
 
-def _rate_limit(budget: LogBudget, processors: list[Processor]) -> Processor:
+def _build_rate_limiter(budget: LogBudget, processors: list[Processor]) -> Processor:
     def render(logger: WrappedLogger, method: str, line: Any) -> str:
         for processor in processors:
             line = processor(logger, method, line)
@@ -243,7 +247,7 @@ class _StandardLogHandler(logging.Handler):
             _DROPPED.add()
 
 
-def _adopt_standard_logging(
+def _redirect_standard_logging(
     target: TextIO, budget: LogBudget, shared: list[Processor], render: list[Processor], level: int
 ) -> None:
     handler = _StandardLogHandler(_LineWriter(target, "root"), budget)
@@ -259,17 +263,17 @@ def _adopt_standard_logging(
     logging.captureWarnings(capture=True)
 
 
-def _stamp_logger_name(logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
+def _add_logger_name(logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
     event["logger"] = getattr(logger, "name", "dwd")
     return event
 
 
-def _stamp_node(node: str) -> Processor:
-    def stamp(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
+def _build_node_processor(node: str) -> Processor:
+    def add_node(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
         event["node"] = node
         return event
 
-    return stamp
+    return add_node
 
 
 def _build_json_renderer() -> list[Processor]:
@@ -279,7 +283,7 @@ def _build_json_renderer() -> list[Processor]:
 
 def _build_console_renderer(*, colors: bool) -> list[Processor]:
     renderer = structlog.dev.ConsoleRenderer(colors=colors, exception_formatter=structlog.dev.plain_traceback)
-    return [structlog.processors.format_exc_info, _escape, renderer, _mask]
+    return [structlog.processors.format_exc_info, _escape, renderer, _mask_line]
 
 
 def _escape(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
@@ -297,7 +301,7 @@ def _escape(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict
     return event
 
 
-def _mask(_logger: WrappedLogger, _method: str, line: Any) -> str:
+def _mask_line(_logger: WrappedLogger, _method: str, line: Any) -> str:
     return mask_card_numbers(line)
 
 
