@@ -14,7 +14,7 @@ PACE_DEFAULT = 2.0
 """Two seconds of rest for each second of work: background work takes a third of one core at most."""
 PACE_MAX = 1_000.0
 PAUSE_SECONDS_MAX = 30.0
-"""The longest single pause a pacer asks for, however long the work took."""
+"""The longest single pause that a `Pacer` returns, however long the work took."""
 PACER_WEIGHT = 0.2
 """Share of the newest measurement in the pacer's average."""
 
@@ -37,7 +37,7 @@ class TokenBucket:
 
     def take(self, units: float) -> float:
         """Takes the units and returns 0.0, or returns the seconds to wait before retrying."""
-        self._fill()
+        self._refill()
         needed = min(units, self._burst)
         if self._level < needed:
             return (needed - self._level) / self._rate
@@ -48,12 +48,12 @@ class TokenBucket:
         """Changes the limits. Accumulated tokens are kept, up to the new burst."""
         if rate <= 0 or burst <= 0:
             raise InvariantViolation("a token bucket's rate and burst must be positive", rate=rate, burst=burst)
-        self._fill()
+        self._refill()
         self._rate = rate
         self._burst = burst
         self._level = min(self._level, burst)
 
-    def _fill(self) -> None:
+    def _refill(self) -> None:
         now = self._clock.monotonic()
         self._level = min(self._burst, self._level + (now - self._filled_at) * self._rate)
         self._filled_at = now

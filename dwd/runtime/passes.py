@@ -29,7 +29,7 @@ from dwd.base.units import DAY_MS, DAY_SECONDS, HOUR_MS
 from dwd.runtime.files import Files
 
 SAVE_SECONDS = 10.0
-"""A restart repeats at most this much of a pass."""
+"""The interval at which progress is saved, and thus the most work that a restart repeats."""
 NOTES_MAX = 4_096
 """A pass with this many pending notes pauses until some are removed."""
 KEPT_MS = 90 * DAY_MS
@@ -44,7 +44,11 @@ NoteId = tuple[int, int]
 
 @frozen
 class Pass:
-    """The progress of one pass. The worker defines `cursor`, which starts empty, and the items that `done` counts."""
+    """The progress of one full scan.
+
+    `cursor` is the position at which to continue, and starts empty. `done` counts the items processed. The worker
+    defines the cursor's format and what counts as an item.
+    """
 
     began_ms: int = 0
     saved_ms: int = 0
@@ -63,14 +67,17 @@ class PassDirectory:
 
 
 class Passes:
-    """Passes by name, each used by one task at a time. Without a directory they are kept only in memory."""
+    """Tracks the progress of full scans (passes) by name.
+
+    Only one task at a time may use each name. Without a directory, progress is kept only in memory.
+    """
 
     def __init__(self, clock: Clock, directory: PassDirectory | None = None) -> None:
         self._clock, self._directory = clock, directory
         self._passes: dict[str, Pass] = {}
         self._saved_at: dict[str, float] = {}
         self._notes: defaultdict[str, dict[NoteId, bytes]] = defaultdict(dict)
-        """The content is empty for notes that are stored on disk."""
+        """The pending notes of each pass. A note that is stored on disk has empty content in this map."""
         self._loading, self._is_loaded = asyncio.Lock(), False
 
     async def read(self, name: str) -> Pass:
@@ -116,20 +123,27 @@ class Passes:
         await self._save(name)
 
     async def add_note(self, name: str, note: object) -> None:
-        """Stores a frozen value for `read_due_note`. Raises NoSpace, StorageFailed and Busy."""
+        """Stores a finding that the pass must check again later. `read_due_note` returns it.
+
+        `note` is a frozen value. Raises NoSpace, StorageFailed and Busy.
+        """
         notes, content = self._notes[name], to_json(note)
         note_id = self._clock.unix_ms(), 1 + max((number for _, number in notes), default=0)
-        await self._write(_name_note(name, note_id), content)
+        await self._write(_format_note_filename(name, note_id), content)
         notes[note_id] = b"" if self._directory else content
 
     async def read_due_note(self, name: str, shape: type[N], age_seconds: float) -> tuple[NoteId, N] | None:
-        """Returns a note dated at least `age_seconds` in the past or future. It remains until `remove_note`."""
+        """Returns a stored finding that is due for rechecking, or None.
+
+        A note is due if its timestamp is at least `age_seconds` in the past or future. It stays stored until
+        `remove_note` is called.
+        """
         _ = await self.read(name)
         now_ms = self._clock.unix_ms()
         for note_id, content in list(self._notes.get(name, {}).items()):
             if abs(now_ms - note_id[0]) >= age_seconds * 1000:
                 try:
-                    return note_id, from_json(shape, content or await self._read(_name_note(name, note_id)))
+                    return note_id, from_json(shape, content or await self._read(_format_note_filename(name, note_id)))
                 except (Corrupt, StorageFailed):
                     await self.remove_note(name, note_id)
         return None
@@ -138,7 +152,9 @@ class Passes:
         self._notes[name].pop(note_id, None)
         if directory := self._directory:
             with suppress(DwError):
-                await directory.run(lambda: directory.files.remove(directory.path / _name_note(name, note_id)))
+                await directory.run(
+                    lambda: directory.files.remove(directory.path / _format_note_filename(name, note_id))
+                )
 
     async def _save(self, name: str) -> None:
         """Saves the pass's progress. Never raises, because a pass must continue when the disk is full or read-only."""
@@ -176,5 +192,5 @@ def _write_file(directory: PassDirectory, file_name: str, content: bytes) -> Non
     directory.files.write_durably(directory.path / file_name, content)
 
 
-def _name_note(name: str, note_id: NoteId) -> str:
+def _format_note_filename(name: str, note_id: NoteId) -> str:
     return f"{name}.{note_id[0]}-{note_id[1]}.note"

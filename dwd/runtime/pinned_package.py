@@ -31,7 +31,7 @@ def pin_package() -> None:
     if _pinned:
         return
     imported = {getattr(module, "__file__", None) for module in list(sys.modules.values())}
-    for path in _walk(f"{_PARENT}/{_PACKAGE}"):
+    for path in _iter_files(f"{_PARENT}/{_PACKAGE}"):
         if path not in imported:
             with suppress(OSError), Path(path).open("rb") as file:
                 status = os.fstat(file.fileno())
@@ -48,11 +48,11 @@ def read_data(path: Path | str) -> bytes:
 def read_folder(folder: Path) -> dict[str, bytes]:
     """Returns all data files below a folder as `read_data` does, keyed by sorted relative path."""
     prefix = f"{folder}/"
-    paths = [path for path in list(_pinned) if path.startswith(prefix)] or _walk(str(folder))
+    paths = [path for path in list(_pinned) if path.startswith(prefix)] or _iter_files(str(folder))
     return {path.removeprefix(prefix): read_data(path) for path in sorted(paths)}
 
 
-def _walk(folder: str) -> Iterator[str]:
+def _iter_files(folder: str) -> Iterator[str]:
     for parent, children, names in os.walk(folder):
         children[:] = (name for name in children if name != "__pycache__")
         yield from (f"{parent}/{name}" for name in names if not name.endswith(".pyi"))
@@ -70,7 +70,10 @@ class _Loader(FormerNameLoader):
         return read_data(path)
 
     def path_stats(self, path: str) -> Mapping[str, float]:
-        """Raises OSError if the source has been replaced. Python then neither reads nor writes cached bytecode."""
+        """Returns the source file's modification time and size, for Python's bytecode cache.
+
+        Raises OSError if the source has been replaced. Python then neither reads nor writes cached bytecode.
+        """
         status = Path(path).stat()
         if status.st_ctime_ns != _pinned[path][0]:
             raise FileNotFoundError(path)

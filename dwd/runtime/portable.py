@@ -37,10 +37,10 @@ _IoVector = ctypes.c_size_t * 2
 def _get_os_function(name: str) -> Callable[..., int]:
     """Returns the `os` function of this name, or a stub that fails with ENOSYS."""
 
-    def missing(*_arguments: object) -> int:
+    def raise_unsupported(*_arguments: object) -> int:
         raise OSError(errno.ENOSYS, f"this Python has no os.{name}")
 
-    return getattr(os, name, missing)
+    return getattr(os, name, raise_unsupported)
 
 
 _preadv, _pwritev, _sendfile, _memfd_create = map(_get_os_function, ("preadv", "pwritev", "sendfile", "memfd_create"))
@@ -116,7 +116,7 @@ def write_direct(descriptor: int, buffers: Sequence[Buffer], offset: int) -> int
 
 
 def reserve(descriptor: int, offset: int, length: int) -> None:
-    """Extends a file that ends at `offset` by `length` zeros that take up space."""
+    """Preallocates `length` zeroed bytes at the end of a file. `offset` is the file's current size."""
     try:
         _fallocate(descriptor, offset, length)
     except OSError as error:

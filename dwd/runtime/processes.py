@@ -82,7 +82,7 @@ def cpu_seconds(process: int) -> float:
 
 
 def is_zombie(process: int) -> bool:
-    """Returns whether the main thread of a process has exited. It cannot be waited for until all its threads have."""
+    """Returns whether a process's main thread has exited. The process cannot be reaped until all its threads exit."""
     try:
         return Path(f"/proc/{process}/stat").read_bytes().rpartition(b")")[2].split()[0] == b"Z"
     except OSError:

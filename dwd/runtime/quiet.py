@@ -18,7 +18,10 @@ from dwd.base.errors import DwError
 from dwd.runtime import changes
 
 SETTLE_SECONDS = 15.0
-"""Must exceed any worker's delay in reacting to a change, unless its `quiet_seconds` covers that delay."""
+"""How long a node must see no change before it counts as idle.
+
+This must exceed each worker's delay in reacting to a change, unless that worker's `quiet_seconds` covers the delay.
+"""
 CHECK_SECONDS = 2.0
 
 
@@ -52,7 +55,7 @@ class QuietWatch:
     async def run(self) -> None:
         loop = asyncio.get_running_loop()
 
-        def note_change() -> None:
+        def on_change() -> None:
             self._has_changed = True
             if self._period is not None:
                 _ = loop.call_soon_threadsafe(self._end_period)
@@ -63,12 +66,12 @@ class QuietWatch:
                 if self._has_changed or not self._passes_checks():
                     self._end_period()
                     disturbed_at, self._has_changed = loop.time(), False
-                    changes.watch_next(note_change)
+                    changes.watch_next(on_change)
                 elif loop.time() - disturbed_at >= SETTLE_SECONDS:
                     self._period, self.confirmed_at = self._period or object(), self._clock.monotonic()
                 await asyncio.sleep(CHECK_SECONDS)
         finally:
-            changes.unwatch(note_change)
+            changes.unwatch(on_change)
             self._end_period()
 
     def _passes_checks(self) -> bool:

@@ -40,7 +40,7 @@ class RequestWindow:
 
     @contextmanager
     def measure(self) -> Iterator[None]:
-        """Records the request inside the context, unless it is cancelled."""
+        """Times the request made in the `with` block, and adjusts the window. A canceled request is ignored."""
         loop = asyncio.get_running_loop()
         began = loop.time()
         try:

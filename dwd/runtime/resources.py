@@ -44,12 +44,15 @@ def can_fit_device_processes(devices: int, root: Path = ROOT) -> bool:
 
 
 def count_spare_bytes(workers: int, device_processes: int, root: Path = ROOT) -> int:
-    """Returns the memory that the daemon and these processes leave under load. It can be negative."""
+    """Returns the memory left when the daemon, gateway workers and device processes are under load.
+
+    The result can be negative.
+    """
     return memory_bytes(root) - (1 + workers) * PROCESS_BYTES - device_processes * DEVICE_PROCESS_BYTES
 
 
 def read_kernel_file(path: Path) -> str:
-    """Returns a file of /proc or /sys. It is empty if a sandbox hides it."""
+    """Returns the text of a file in /proc or /sys, or an empty string if a sandbox hides the file."""
     try:
         return path.read_text(errors="replace").strip()
     except OSError:

@@ -109,11 +109,14 @@ class ThreadLane:
             self._queue.append((work, future))
             idle, self._running = not self._running, True
         if idle:
-            self._pool.submit(self._take_turn)
+            self._pool.submit(self._run_task_batch)
         return future
 
-    def _take_turn(self) -> None:
-        """Runs a few tasks on a worker thread and requeues the lane. After the pool's shutdown it runs all of them."""
+    def _run_task_batch(self) -> None:
+        """Runs a few of the lane's tasks on a worker thread, and then requeues the lane.
+
+        If the pool has shut down, it runs all remaining tasks instead.
+        """
         while True:
             for _ in range(PIECES_A_TURN):
                 with self._lock:
@@ -123,7 +126,7 @@ class ThreadLane:
                     work, future = self._queue.popleft()
                 self._run_task(work, future)
             with suppress(RuntimeError):
-                self._pool.submit(self._take_turn)
+                self._pool.submit(self._run_task_batch)
                 return
 
     def _run_task(self, work: Callable[[], Any], future: asyncio.Future[Any]) -> None:

@@ -22,7 +22,10 @@ from pathlib import Path
 from dwd.base.errors import Busy, DwError, NoSpace, StorageFailed
 
 SCARCE_DESCRIPTORS = 64
-"""With fewer free descriptors, a failed open counts as exhaustion. The margin allows for concurrent closes."""
+"""A failed open counts as exhaustion if fewer than this many descriptors are free.
+
+The margin allows for descriptors that are closed concurrently.
+"""
 SHORT = "storage.short"
 """The error code for a temporary lack of file descriptors or memory."""
 

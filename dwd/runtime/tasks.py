@@ -18,7 +18,7 @@ from typing import Any, Self, TypeVar
 from dwd.base.errors import Busy, Unavailable
 
 TASKS_MAX = 10_000
-"""The limit per owner. Reaching it indicates a leak or an unbounded caller."""
+"""The maximum number of tasks per owner. Reaching it indicates a leak or an unbounded caller."""
 CLOSE_SECONDS = 10.0
 """How long `close` waits for canceled tasks. Longer cleanup must happen elsewhere."""
 

@@ -19,12 +19,12 @@ _log = structlog.get_logger("dwd.connections")
 
 async def accept(protocol: asyncio.BaseProtocol, sock: socket.socket, tls: ssl.SSLContext, **timeouts: float) -> None:
     """Completes the server's handshake. `timeouts` are those of `connect_accepted_socket`. Raises OSError."""
-    await _start("connect_accepted_socket", protocol, sock=sock, ssl=tls, **timeouts)
+    await _run_handshake("connect_accepted_socket", protocol, sock=sock, ssl=tls, **timeouts)
 
 
 async def connect(protocol: asyncio.BaseProtocol, sock: socket.socket, tls: ssl.SSLContext, name: str) -> None:
     """Completes the handshake with a server whose certificate has this name. Raises OSError."""
-    await _start("create_connection", protocol, sock=sock, ssl=tls, server_hostname=name)
+    await _run_handshake("create_connection", protocol, sock=sock, ssl=tls, server_hostname=name)
 
 
 def has_aiofastnet() -> bool:
@@ -37,7 +37,7 @@ def lacks_shared_openssl() -> bool:
     return library is not None and library.OPENSSL_DYN_LIBS is None
 
 
-async def _start(method: str, protocol: asyncio.BaseProtocol, **arguments: Any) -> None:
+async def _run_handshake(method: str, protocol: asyncio.BaseProtocol, **arguments: Any) -> None:
     loop, handshake = asyncio.get_running_loop(), _Handshake(protocol)
     if (library := _library()) is None:
         _ = await getattr(loop, method)(lambda: protocol, **arguments)
@@ -53,9 +53,10 @@ async def _start(method: str, protocol: asyncio.BaseProtocol, **arguments: Any) 
 
 
 def _report_loop_error(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    """Skips a peer that left during the handshake, which the caller already gets as an OSError.
+    """Reports an event loop error, unless it only says that a peer disconnected during the handshake.
 
-    aiofastnet 1.2 takes that for a bug, because it passes the exception's class where it expects an instance.
+    The caller already gets that disconnect as an OSError. aiofastnet 1.2 also reports it as a bug, because it passes
+    the exception's class where it expects an instance.
     """
     if context.get("exception") is not ConnectionResetError:
         loop.default_exception_handler(context)

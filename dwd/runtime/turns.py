@@ -13,7 +13,10 @@ from typing import TypeVar
 
 Result = TypeVar("Result")
 TURNS_FOR_OTHERS = 4
-"""A small request needs a dozen loop iterations. A step in each iteration would delay it by a dozen steps."""
+"""The number of event loop iterations between two steps of a computation.
+
+A small request needs a dozen iterations. Running a step in each iteration would delay the request by a dozen steps.
+"""
 
 
 async def run_in_steps(work: Generator[None, None, Result]) -> Result:

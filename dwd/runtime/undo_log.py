@@ -60,7 +60,7 @@ class FileUndo:
     """The undo log of one file's content."""
 
     def __init__(self, log: Path, path: Path, *, lying: bool) -> None:
-        """If `lying` is set, syncs are ignored."""
+        """Opens the undo log at `log` for the file at `path`. If `lying` is set, syncs are ignored."""
         self.lock = threading.RLock()
         self._file = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         """A separate descriptor for the file, which stays valid when the file is renamed."""
@@ -81,14 +81,14 @@ class FileUndo:
     def synced(self) -> None:
         """Discards the undo records after a sync, because those writes are now durable."""
         if not self._lying:
-            self._forget()
+            self._clear_records()
 
     def close(self) -> None:
-        self._forget()
+        self._clear_records()
         os.close(self._log)
         os.close(self._file)
 
-    def _forget(self) -> None:
+    def _clear_records(self) -> None:
         os.ftruncate(self._log, 0)
 
 
@@ -96,8 +96,9 @@ class UndoLog:
     """An undo log. Its directory must be empty at first, and on the data's file system, ideally in memory."""
 
     def __init__(self, directory: Path, roots: Sequence[Path], *, ignoring: Sequence[Path] = ()) -> None:
-        """`roots` hold all the data that is recorded; `directory` lies outside of them. Syncs at or below `ignoring`
-        do not count.
+        """Opens the undo log in `directory`, which must be outside `roots`.
+
+        `roots` are the directories that hold all recorded data. Syncs at or below the paths in `ignoring` are ignored.
         """
         directory.mkdir(parents=True, exist_ok=True)
         if not (directory / _ROOTS).exists():
@@ -110,22 +111,25 @@ class UndoLog:
 
     def file(self, path: Path) -> FileUndo:
         """Returns the file's undo log, which all its handles share. Hold its lock while changing or syncing."""
-        name = _name_log(path)
+        name = _get_log_name(path)
         with self._lock:
             if name not in self._files:
                 self._files[name] = FileUndo(self._directory / name, path, lying=self._ignores_syncs(path))
             return self._files[name]
 
     def created(self, path: Path) -> None:
+        """Records how to undo the creation of `path`."""
         self._record_undo(_NameUndo(directories=(str(path.parent),), created=str(path)))
 
     def removing(self, path: Path) -> None:
-        """Call before `path` is removed."""
-        self._record_undo(_NameUndo(directories=(str(path.parent),), saved=self._save(path), restore_to=str(path)))
+        """Saves the file so that its removal can be undone. Call this before removing `path`."""
+        self._record_undo(
+            _NameUndo(directories=(str(path.parent),), saved=self._back_up_file(path), restore_to=str(path))
+        )
 
     def renaming(self, source: Path, target: Path) -> None:
-        """Call before `source` becomes `target`."""
-        saved = self._save(target) if target.exists() else ""
+        """Records how to undo a rename. Call this before renaming `source` to `target`."""
+        saved = self._back_up_file(target) if target.exists() else ""
         self._record_undo(
             _NameUndo(
                 directories=tuple(sorted({str(source.parent), str(target.parent)})),
@@ -137,11 +141,11 @@ class UndoLog:
         )
 
     def names_synced(self, directory: Path) -> None:
-        """Call after `directory` was synced."""
+        """Discards the undo records of a directory's name changes. Call this after syncing the directory."""
         if self._ignores_syncs(directory):
             return
         with _hold_lock(self._directory / _ROOTS):
-            names = _read_names(self._directory)
+            names = _read_name_undos(self._directory)
             synced = [undo for undo in names if str(directory) in undo.directories]
             unsynced = [undo for undo in names if str(directory) not in undo.directories]
             fresh = self._directory / f"{_NAMES}.new"
@@ -149,29 +153,29 @@ class UndoLog:
             _ = fresh.replace(self._directory / _NAMES)
             for undo in synced:
                 if undo.saved:
-                    self._release(Path(undo.saved))
+                    self._delete_saved_file(Path(undo.saved))
 
     def _ignores_syncs(self, path: Path) -> bool:
         return any(path.is_relative_to(ignored) for ignored in self._ignoring)
 
-    def _release(self, saved: Path) -> None:
+    def _delete_saved_file(self, saved: Path) -> None:
         """Drops a saved file and its log once the removal is durable, because its inode number may be reused."""
         if saved.stat().st_nlink == 1:
-            name = _name_log(saved)
+            name = _get_log_name(saved)
             (self._directory / name).unlink(missing_ok=True)
             with self._lock:
                 if log := self._files.pop(name, None):
                     log.close()
         saved.unlink()
 
-    def _save(self, path: Path) -> str:
+    def _back_up_file(self, path: Path) -> str:
         with self._lock:
             saved = self._directory / f"saved-{os.getpid()}-{next(self._numbers)}"
         try:
             os.link(path, saved)
         except OSError:
             _ = shutil.copyfile(path, saved)
-            (self._directory / _name_log(path)).unlink(missing_ok=True)  # no link keeps the inode from being reused
+            (self._directory / _get_log_name(path)).unlink(missing_ok=True)  # no link keeps the inode from being reused
         return str(saved)
 
     def _record_undo(self, undo: _NameUndo) -> None:
@@ -210,7 +214,7 @@ def drop_unsynced(directory: Path, rng: Rng | None = None) -> int:
     for child in sorted(directory.glob("child-*")):
         with _hold_lock(child):  # it dies a moment after its parent
             dropped += drop_unsynced(child, rng) if (child / _ROOTS).exists() else 0
-    names = _read_names(directory)
+    names = _read_name_undos(directory)
     kept_count = rng.below(len(names) + 1) if rng is not None and rng.below(2) else 0
     paths = _find_logged_files(directory)
     for log in sorted(directory.glob("data-*")):
@@ -270,7 +274,7 @@ def _undo_name_change(undo: _NameUndo) -> None:
         _ = shutil.move(undo.saved, undo.restore_to)
 
 
-def _read_names(directory: Path) -> list[_NameUndo]:
+def _read_name_undos(directory: Path) -> list[_NameUndo]:
     path = directory / _NAMES
     undos: list[_NameUndo] = []
     for line in path.read_text().splitlines() if path.exists() else ():
@@ -287,9 +291,9 @@ def _find_logged_files(directory: Path) -> dict[str, Path]:
     candidates = [*directory.glob("saved-*")]
     for root in (directory / _ROOTS).read_text().splitlines():
         candidates += [path for path in Path(root).rglob("*") if path.is_file()]
-    return {_name_log(path): path for path in candidates}
+    return {_get_log_name(path): path for path in candidates}
 
 
-def _name_log(path: Path) -> str:
+def _get_log_name(path: Path) -> str:
     status = path.stat()
     return f"data-{status.st_dev}-{status.st_ino}"

@@ -31,7 +31,7 @@ from dwd.base.frozen import frozen
 
 LABEL_SETS_MAX = 1_000
 READINGS_MAX = 5_000
-"""A gauge's callback may give this many label sets. The rest is left out, with a warning."""
+"""The maximum number of label sets from one gauge callback. Further sets are dropped, with a warning."""
 OVERFLOW: tuple[tuple[str, str], ...] = (("overflow", "true"),)
 
 SECONDS_BOUNDS = (
@@ -92,7 +92,7 @@ class Declaration:
 
 
 class Exemplar(NamedTuple):
-    """One request that a histogram has counted. `trace_id` is empty unless its trace was kept."""
+    """An example request for a histogram bucket. `trace_id` is empty unless the request's trace was sampled."""
 
     value: float
     unix_ms: int
@@ -135,7 +135,7 @@ Cell = TypeVar("Cell", _Sum, Distribution)
 
 
 class Cumulative(Instrument, Generic[Cell]):
-    """An instrument that keeps one cell for each label set."""
+    """The base of counters and histograms. It accumulates one value, called a cell, for each label set."""
 
     def __init__(self, declared: Declaration, empty: Callable[[], Cell]) -> None:
         super().__init__(declared)
@@ -183,7 +183,7 @@ class Counter(Cumulative[_Sum]):
         """Returns the sums by sorted label set."""
         with self._lock:
             totals = {key: cell.total for key, cell in self._cells.items()}
-        for total, key in () if self._followed is tuple else _read(self.name, self._followed):
+        for total, key in () if self._followed is tuple else _read_callback(self.name, self._followed):
             totals[key] = totals.get(key, 0) + total
         return totals
 
@@ -255,7 +255,7 @@ class Gauge(Instrument):
     def readings(self) -> Iterator[tuple[float, Key]]:
         """Yields the values by sorted label set. A callback that fails is logged and left out."""
         for callback in self.callbacks():
-            yield from _read(self.name, callback)
+            yield from _read_callback(self.name, callback)
 
     def callbacks(self) -> tuple[Callable[[], Reading], ...]:
         with self._lock:
@@ -269,7 +269,7 @@ _registering = Lock()
 def counter(
     name: str, description: str, unit: str = "1", *, labels: tuple[str, ...] = (), needed_by: Audience | None = None
 ) -> Counter:
-    """Declares a counter. `labels` are the names that `add` is given."""
+    """Declares a counter. `labels` lists the label names that callers pass to `add`."""
     declared = Declaration(name=name, description=description, unit=unit, labels=labels, needed_by=needed_by)
     return declare(Counter(declared))
 
@@ -283,7 +283,7 @@ def histogram(
     labels: tuple[str, ...] = (),
     needed_by: Audience | None = None,
 ) -> Histogram:
-    """Declare a histogram; its buckets fit the unit unless `bounds` are given."""
+    """Declares a histogram. Without `bounds`, it uses the default buckets for its unit."""
     default_bounds = {"s": SECONDS_BOUNDS, "By": BYTES_BOUNDS}.get(unit, COUNT_BOUNDS)
     declared = Declaration(name=name, description=description, unit=unit, labels=labels, needed_by=needed_by)
     return declare(Histogram(declared, bounds or default_bounds))
@@ -342,7 +342,7 @@ def declare(new: Declared) -> Declared:
     return known
 
 
-def _read(name: str, callback: Callable[[], Reading]) -> list[tuple[float, Key]]:
+def _read_callback(name: str, callback: Callable[[], Reading]) -> list[tuple[float, Key]]:
     try:
         reading = callback()
         if isinstance(reading, int | float):

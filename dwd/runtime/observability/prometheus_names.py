@@ -8,7 +8,7 @@ from __future__ import annotations
 from dwd.runtime.observability.metrics import Counter, Instrument
 
 UNIT_WORDS = {"s": "seconds", "By": "bytes", "By/s": "bytes_per_second"}
-"""Other units, "1" and "{thing}", add nothing to a name."""
+"""The name suffix for each unit. Other units, such as "1" and "{thing}", have no suffix."""
 
 
 def prometheus_name(instrument: Instrument) -> str:

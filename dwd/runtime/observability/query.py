@@ -102,7 +102,7 @@ class Query:
     read: Read = Read.VALUE
     where: tuple[Matcher, ...] = ()
     window_seconds: int = 0
-    """0 selects the span's step, or one minute if the span is a single point."""
+    """The window over which each point is computed. 0 selects the span's step, or a minute for a single point."""
     quantile: float = 0.99
     by: tuple[str, ...] = ()
     combine: Combine = Combine.SUM
@@ -131,7 +131,7 @@ class Span:
     seconds: int = 0
     """How far the first point lies before the last."""
     step_seconds: int = 0
-    """0 chooses a step that gives at most 240 points."""
+    """The interval between points. 0 chooses an interval that gives at most 240 points."""
     end_unix_ms: int = 0
     """The time of the last point. 0 means now."""
 
@@ -187,7 +187,7 @@ class Answer:
     results: tuple[tuple[Series, ...], ...]
     """The series of each query, in the order of the queries, sorted by their labels."""
     unreachable: tuple[str, ...] = ()
-    """The names of the nodes that did not answer. Their numbers are in no series."""
+    """The names of the nodes that did not answer. The results omit their data."""
 
 
 class MetricHistory(Protocol):

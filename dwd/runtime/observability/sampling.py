@@ -12,9 +12,16 @@ from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.observability.tracing import SPANS_MAX, Attribute, Recording
 
 SLOW_BYTES_PER_SECOND = 10 * MIB
-"""The transfer rate whose time is deducted from a request's duration, so that large requests do not count as slow."""
+"""The assumed transfer rate of a body.
+
+The time that the body needs at this rate is subtracted from the request's duration, so that large requests do not count
+as slow.
+"""
 KEPT_PER_SECOND_MAX = 20
-"""The limit per reason, so that an outage neither displaces slow traces nor overloads the collector."""
+"""The maximum number of traces exported per second for each `Reason`.
+
+The failures of an outage thus neither displace slow traces nor overload the collector.
+"""
 TRACE_ID_DIGITS = 32
 
 _DECIDED = counter(
@@ -60,7 +67,10 @@ class Sampler:
         self._kept = dict.fromkeys(Reason, 0)
 
     def decide(self, root: Recording, request_id: str, *, body_bytes: int) -> str:
-        """Samples a finished recording. Returns the trace ID if the trace is exported, or else "" (an empty string)."""
+        """Decides whether to export a finished recording, and sends it if so.
+
+        Returns the trace ID if the trace is exported, and an empty string otherwise.
+        """
         now = root.trace.clock.monotonic()
         reason = self._choose_reason(root, now - root.began - body_bytes / SLOW_BYTES_PER_SECOND)
         if reason is None:
@@ -105,7 +115,10 @@ def install(sampler: Sampler | None) -> None:
 
 
 def begin_request(clock: Clock) -> Recording | None:
-    """Makes a new trace the current one, if tracing is on. The same task calls `end_request` with it."""
+    """Starts a request's trace and returns its root span, or None if tracing is off.
+
+    The trace becomes the current one. The same task must pass the root span to `end_request`.
+    """
     return None if _Process.sampler is None else Recording(clock, "").__enter__()
 
 

@@ -21,7 +21,7 @@ from dwd.base.errors import DwError
 
 SPANS_MAX = 128
 RETURNED_BYTES_MAX = 16_384
-"""Spans of another node that are longer than this are dropped."""
+"""The size limit for the encoded spans that another node returns. Larger results are dropped."""
 
 Attribute = str | int
 

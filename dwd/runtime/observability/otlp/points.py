@@ -14,7 +14,10 @@ from dwd.runtime.observability.otlp.spans import SCOPE, resource_of
 
 _CUMULATIVE = otel.AggregationTemporality.CUMULATIVE
 _NOT_KEPT = cast("float", None)
-"""OTLP makes a histogram's least and greatest value optional, although the SDK's types do not."""
+"""The placeholder for a histogram's minimum and maximum, which dwd does not record.
+
+OTLP makes both optional, but the SDK's types do not.
+"""
 
 
 @frozen

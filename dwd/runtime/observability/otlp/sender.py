@@ -25,7 +25,7 @@ from dwd.runtime.observability.sampling import EXPORTS, Kept
 
 QUEUE_BYTES_MAX = 2 * MIB
 BATCH_BYTES = 64 * KIB
-"""A batch ends with the trace that takes it past this size."""
+"""The size at which no more traces are added to an export batch. The last trace may exceed it."""
 EXPORT_SECONDS = 5.0
 """One export may take this long, with all its attempts."""
 CLOSE_SECONDS = 2.0
@@ -42,7 +42,7 @@ class SpanExporter(OTLPSpanExporter):
 
     def _initialize_channel_and_stub(self) -> None:
         super()._initialize_channel_and_stub()  # type: ignore[no-untyped-call]
-        _check_answers(self._client, "rejected_spans")
+        _install_rejection_check(self._client, "rejected_spans")
 
 
 class MetricExporter(OTLPMetricExporter):
@@ -50,7 +50,7 @@ class MetricExporter(OTLPMetricExporter):
 
     def _initialize_channel_and_stub(self) -> None:
         super()._initialize_channel_and_stub()  # type: ignore[no-untyped-call]
-        _check_answers(self._client, "rejected_data_points")
+        _install_rejection_check(self._client, "rejected_data_points")
 
 
 class Sender:
@@ -141,7 +141,7 @@ class Sender:
             _log.warning("cannot send telemetry to the collector", signal=signal, hint="see [telemetry] otlp_endpoint")
 
 
-def _check_answers(stub: Any, count_field: str) -> None:
+def _install_rejection_check(stub: Any, count_field: str) -> None:
     export = stub.Export
 
     def export_and_check(**arguments: Any) -> Any:

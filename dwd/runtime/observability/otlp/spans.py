@@ -1,4 +1,4 @@
-"""Turns a kept trace into the spans of OpenTelemetry's data model.
+"""Converts a sampled trace into spans of OpenTelemetry's data model.
 
 The clocks of two nodes are never compared. Spans that came back from another process are centred in the span that
 requested them, assuming equal network delay in both directions.
@@ -45,7 +45,10 @@ def resource_of(node: str) -> Resource:
 
 
 def spans_of(kept: Kept, node: str, names: Mapping[int, str]) -> list[ReadableSpan]:
-    """Returns the spans, the root first. `node` names the node that answered the client, `names` the others."""
+    """Decodes a trace into spans, the root first.
+
+    `node` is the name of the node that answered the client. `names` maps the IDs of other nodes to their names.
+    """
     position = _SpanPosition(
         trace_id=int(kept.trace_id, 16),
         node=node,
@@ -54,10 +57,10 @@ def spans_of(kept: Kept, node: str, names: Mapping[int, str]) -> list[ReadableSp
         parent=None,
         is_entry=True,
     )
-    return list(islice(_walk(json.loads(kept.encoded), position), EXPORTED_SPANS_MAX))
+    return list(islice(_unpack_span_tree(json.loads(kept.encoded), position), EXPORTED_SPANS_MAX))
 
 
-def _walk(packed: Any, position: _SpanPosition) -> Iterator[ReadableSpan]:
+def _unpack_span_tree(packed: Any, position: _SpanPosition) -> Iterator[ReadableSpan]:
     name, start, end, error, attributes, children = packed
     context = SpanContext(position.trace_id, secrets.randbits(63) + 1, False, TraceFlags(TraceFlags.SAMPLED))
     start_ns, end_ns = position.origin_ns + int(start) * 1_000, position.origin_ns + int(end) * 1_000
@@ -80,14 +83,14 @@ def _walk(packed: Any, position: _SpanPosition) -> Iterator[ReadableSpan]:
                 node = position.names.get(peer, hex_id(peer)) if peer else position.node
                 yield from _decode_remote_spans(encoded, replace(below, node=node, is_entry=True), start_ns, end_ns)
             case _:
-                yield from _walk(child, below)
+                yield from _unpack_span_tree(child, below)
 
 
 def _decode_remote_spans(encoded: str, position: _SpanPosition, asked_ns: int, answered_ns: int) -> list[ReadableSpan]:
-    """Decodes another process's spans. Returns none if they are unreadable, as a newer node's may be."""
+    """Decodes another process's spans. Returns an empty list if they are unreadable, as a newer node's may be."""
     try:
         packed = json.loads(encoded)
         transit_ns = max(0, answered_ns - asked_ns - int(packed[2]) * 1_000)
-        return list(_walk(packed, replace(position, origin_ns=asked_ns + transit_ns // 2)))
+        return list(_unpack_span_tree(packed, replace(position, origin_ns=asked_ns + transit_ns // 2)))
     except (ValueError, TypeError, LookupError, OverflowError, RecursionError):
         return []
