@@ -106,7 +106,7 @@ class WorkerRunner:
         self._started = clock.monotonic()
         self._runs: dict[str, _Run] = {}
         self._failing: set[str] = set()
-        self.quiet = QuietWatch(clock, self._end_sleeps)
+        self.quiet = QuietWatch(clock, self._interrupt_sleeps)
         self.quiet.add_condition(lambda: not self._failing)
 
     def add(self, worker: Worker, *, pace: float = PACE_DEFAULT) -> None:
@@ -165,13 +165,13 @@ class WorkerRunner:
             )
         return run
 
-    def _end_sleeps(self) -> None:
+    def _interrupt_sleeps(self) -> None:
         for run in self._runs.values():
             run.signal.set()
 
     async def _run_worker(self, run: _Run) -> None:
         while True:
-            await self._hold_while_paused(run)
+            await self._wait_while_paused(run)
             run.woken, run.quiet_period = False, self.quiet.period
             _ = CURRENT_PACE.set(run.pacer.pace)
             began = self._clock.monotonic()
@@ -209,7 +209,7 @@ class WorkerRunner:
             raise
         except DwError as error:
             run.failed(error, self._clock.unix_ms())
-            if _passes(error) and run.failures_in_row <= QUIET_FAILURES:
+            if _is_transient_error(error) and run.failures_in_row <= QUIET_FAILURES:
                 _log.debug("worker is waiting", worker=run.worker.name, code=error.code, error=error.message)
             else:
                 _log.warning("worker failed", worker=run.worker.name, code=error.code, error=error.message)
@@ -226,7 +226,7 @@ class WorkerRunner:
         full = backoff.exponential(failures_in_row - 1, BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX)
         return backoff.jittered(full, self._rng)
 
-    async def _hold_while_paused(self, run: _Run) -> None:
+    async def _wait_while_paused(self, run: _Run) -> None:
         while run.paused:
             run.state = WorkerState.PAUSED
             run.signal.clear()
@@ -260,7 +260,7 @@ class WorkerRunner:
         return until
 
 
-def _passes(error: DwError) -> bool:
+def _is_transient_error(error: DwError) -> bool:
     """Returns whether the error indicates an unresponsive peer, which is usually temporary."""
     return isinstance(error, Unavailable | DeadlineExceeded | OutcomeUnknown)
 
@@ -277,7 +277,7 @@ class _Run:
     paused: bool = False
     woken: bool = False
     quiet_period: object | None = None
-    """The quiet period in which the last run began."""
+    """The token of the node's idle period when the last run began, or None if the node was active."""
     runs: int = 0
     failures: int = 0
     failures_in_row: int = 0

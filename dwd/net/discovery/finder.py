@@ -22,7 +22,10 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 TELL_SECONDS = 2.0
 IDLE_SECONDS = 5.0
 LOST_SECONDS = (0.2, 0.3, 0.5, 0.8, 1.2, 2.0, 3.0, 5.0)
-"""The pauses between rounds while there is no leader. The last one repeats, and any news restarts them."""
+"""The successive pauses between discovery rounds while there is no leader.
+
+The last pause repeats. The sequence restarts when an announced address changes.
+"""
 _log = structlog.get_logger("dwd.addresses")
 
 
@@ -69,7 +72,7 @@ class Finder:
         if lost or not announced:
             await self.round()
         else:
-            await self._ask(
+            await self._probe_candidates(
                 select_round_candidates(list_address_candidates(hints, hints.list_ambiguous_nodes(), ()), self._rounds)
             )
         known = hints.list_hints()
@@ -83,23 +86,25 @@ class Finder:
         return self._table.hints.uncommitted()
 
     async def round(self, also: Sequence[str] = ()) -> frozenset[NodeId]:
-        """Announces this node at all known addresses and at `also`, then at those that the replies name. Returns the
-        nodes that answered, each verified by its certificate.
+        """Runs one discovery round, and returns the nodes that answered, each verified by its certificate.
+
+        This node announces itself at all known addresses and those in `also`, and then at the addresses that the
+        replies report.
         """
         hints = self._table.hints
         first = select_round_candidates(
             list_address_candidates(hints, hints.nodes(), (*also, *self._seeds)), self._rounds
         )
         self._rounds += 1
-        responders = await self._ask(first)
+        responders = await self._probe_candidates(first)
         reported = [
             candidate
             for candidate in list_address_candidates(hints, hints.list_ambiguous_nodes(), ())
             if candidate not in first
         ]
-        return responders | await self._ask(select_round_candidates(reported, self._rounds))
+        return responders | await self._probe_candidates(select_round_candidates(reported, self._rounds))
 
-    async def _ask(self, asked: Sequence[Candidate]) -> frozenset[NodeId]:
+    async def _probe_candidates(self, asked: Sequence[Candidate]) -> frozenset[NodeId]:
         """Tries each address once, concurrently, and returns the nodes that answered."""
         table = self._table
         table.hints.drop_leads()
@@ -110,7 +115,7 @@ class Finder:
         return frozenset(node for node in await asyncio.gather(*probes) if node is not None)
 
     async def _probe(self, own: Hint, candidate: Candidate) -> NodeId | None:
-        """Returns the cluster's node at the address, if there is one."""
+        """Exchanges addresses with the candidate. Returns the ID of the cluster node that answered, or None."""
         table, node = self._table, candidate.node
         reply = await self._announce(own, node, candidate.address)
         if reply is not None and node is None and reply.answered is not None:

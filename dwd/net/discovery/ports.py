@@ -14,7 +14,10 @@ class GossipReply:
     """A node's reply: its own address, and those that it has heard for others."""
 
     answered: Hint | None
-    """None if the node does not know its address yet. It is authenticated only if the caller named that node."""
+    """The responder's own address, or None if the responder does not know it yet.
+
+    The address is authenticated only if the caller asked for that specific node.
+    """
     heard: tuple[Hint, ...]
 
 

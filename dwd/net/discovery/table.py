@@ -33,7 +33,10 @@ _log = structlog.get_logger("dwd.addresses")
 
 
 class AddressTable:
-    """The known node addresses, used on one event loop. `Finder` sets `on_learned`, which runs when one changes."""
+    """The known node addresses, used on one event loop.
+
+    `Finder` sets the callback `on_learned`, which runs whenever a node's address changes.
+    """
 
     def __init__(self, node: NodeId, files: Files, path: Path, clock: Clock) -> None:
         self.node = node
@@ -85,7 +88,7 @@ class AddressTable:
             self.hints.add_reported_address(heard.node, heard.address)
 
     async def save_changes(self) -> None:
-        """Saves any changes. If the write fails, they are only forgotten at a restart."""
+        """Saves the addresses if they changed. A failed write is only logged, and matters only if the node restarts."""
         present = Remembered(own=self.own or self._previous, hints=self.hints.uncommitted())
         if present == self._written:
             return
@@ -124,14 +127,14 @@ def load(files: Files, path: Path, own: NodeId) -> Remembered:
 def save(files: Files, path: Path, own: Hint | None, hints: Iterable[Hint]) -> None:
     """Writes the addresses durably. Raises StorageFailed."""
     content = {
-        "own": None if own is None else _document(own),
-        "hints": {hex_id(hint.node): _document(hint) for hint in hints},
+        "own": None if own is None else _encode_hint(own),
+        "hints": {hex_id(hint.node): _encode_hint(hint) for hint in hints},
     }
     files.make_directory(path.parent)
     files.write_durably(path, json.dumps(content, indent=2).encode() + b"\n")
 
 
-def _document(hint: Hint) -> dict[str, Any]:
+def _encode_hint(hint: Hint) -> dict[str, Any]:
     return {"address": hint.address, "incarnation": hint.incarnation}
 
 

@@ -56,7 +56,7 @@ _ALWAYS_BLOCKED = (
 )
 _GLOBAL_UNICAST = IPv6Network("2000::/3")
 _RESERVED = _parse_networks("192.0.0.0/24", "2001::/23", "3fff::/20")
-"""Python's releases disagree on whether these are global."""
+"""Ranges that never count as public. Python's releases disagree on whether they are global."""
 _NAT64 = IPv6Network("64:ff9b::/96")
 
 
@@ -68,7 +68,10 @@ class EgressPolicy:
     public: bool = True
 
     def permits(self, address: str) -> bool:
-        """Never permits link-local and multicast addresses, nor a cloud's metadata service."""
+        """Returns whether the policy allows connecting to the address.
+
+        Link-local and multicast addresses and cloud metadata services are never allowed.
+        """
         target = _unwrap_ipv4(ip_address(address))
         if any(target in network for network in _ALWAYS_BLOCKED):
             return False
@@ -77,7 +80,10 @@ class EgressPolicy:
         return (self.public and is_public) or any(target in network for network in self.networks)
 
     def open_socket(self, place: aiohttp.AddrInfoType) -> socket.socket:
-        """Serves as the `socket_factory` of a session that reuses connections. Raises AddressRefused."""
+        """Creates a socket for an address that the policy allows, or raises AddressRefused.
+
+        Use it as the `socket_factory` of an aiohttp session that reuses connections.
+        """
         family, kind, protocol, _, (address, *_) = place
         if not self.permits(address):
             raise AddressRefused(errno.EACCES, f"the address {address} is not allowed")

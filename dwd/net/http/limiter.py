@@ -55,8 +55,10 @@ SEARCH_PAUSE_SECONDS = 10e-6
 
 @frozen
 class ConnectionLimits:
-    """The limits of one listener. `head_bytes_max` bounds the unfinished head of one connection, and `head_bytes_total`
-    those of all.
+    """The limits of one listener.
+
+    `head_bytes_max` bounds one connection's incomplete request headers. `head_bytes_total` bounds their sum over all
+    connections.
     """
 
     connections: int = 4_096
@@ -65,7 +67,7 @@ class ConnectionLimits:
     head_bytes_max: int = 64 * KIB
     head_bytes_total: int = 16 * MIB
     transfers: int = 3_072
-    """Large uploads and downloads in progress."""
+    """The maximum number of large uploads and downloads in progress."""
     bytes_per_second_min: int = KIB
     """At a limit, a request whose client is slower than this may be shed."""
 
@@ -97,7 +99,7 @@ class Permit:
         """The client that the connection's PROXY header names."""
 
     def received(self, size: int) -> None:
-        """Counts bytes of heads that no request has consumed yet."""
+        """Adds `size` to the connection's count of buffered header bytes, which no request has consumed yet."""
         if not self.left:
             self._limiter.received(self, size)
 
@@ -133,7 +135,7 @@ class _Address:
     resting: OrderedDict[int, Permit] = field(default_factory=OrderedDict)
     """The connections between two requests, longest idle first."""
     closing: OrderedDict[int, Permit] = field(default_factory=OrderedDict)
-    """The resting connections that have had their last response, oldest first."""
+    """The idle connections whose final response has been sent, oldest first."""
 
 
 class ConnectionLimiter:
@@ -148,7 +150,10 @@ class ConnectionLimiter:
         self.has_tls = False
         self._search_at = float("-inf")
         self.shed_slowest: Callable[[str], bool] = lambda _address: False
-        """Closes a nearly stalled connection from the address, or from any if it is empty. Returns whether it did."""
+        """A callback that closes one nearly stalled connection, and returns whether it found one.
+
+        Its argument restricts the choice to one client address. An empty string allows any address.
+        """
         self._clock = clock
         self._addresses: dict[str, _Address] = {}
         self._heads: OrderedDict[int, Permit] = OrderedDict()
@@ -162,10 +167,10 @@ class ConnectionLimiter:
         key = grouped(address)
         existing = self._addresses.get(key)
         if existing is not None and not is_proxy and existing.count >= self.limits.per_address:
-            if not (self.shed_slowest(key) or self._make_room(existing)):
+            if not (self.shed_slowest(key) or self._evict_from_address(existing)):
                 self.count_refusal()
                 return None
-        elif self.count >= self.limits.connections and not (self.shed_slowest("") or self._make_room_anywhere()):
+        elif self.count >= self.limits.connections and not (self.shed_slowest("") or self._evict_from_any_address()):
             self.count_refusal()
             return None
         permit = Permit(self, key, cut, self._clock.monotonic())
@@ -179,7 +184,7 @@ class ConnectionLimiter:
         _REFUSED.add(1, listener=self.name)
 
     def sweep(self) -> None:
-        """Closes the connections whose heads are overdue. Call it about once a second."""
+        """Closes the connections whose request headers are overdue. Call it about once a second."""
         latest = self._clock.monotonic() - self.limits.head_seconds
         while self._heads:
             oldest = next(iter(self._heads.values()))
@@ -202,6 +207,7 @@ class ConnectionLimiter:
         return any(peer.resting for peer in self._addresses.values())
 
     def received(self, place: Permit, size: int) -> None:
+        """Counts `size` more buffered header bytes for a connection, and evicts connections if a limit is exceeded."""
         if not place.busy and id(place) not in self._heads:
             place.since = self._clock.monotonic()
             self._heads[id(place)] = place
@@ -252,17 +258,17 @@ class ConnectionLimiter:
         peer.closing.pop(id(permit), None)
         self._heads.pop(id(permit), None)
 
-    def _make_room_anywhere(self) -> bool:
+    def _evict_from_any_address(self) -> bool:
         now = self._clock.monotonic()
         if self.busy == self.count or now < self._search_at:
             return False
         largest = max(self._addresses.values(), key=lambda address: address.count)
-        if any(map(self._make_room, (largest, *self._addresses.values()))):
+        if any(map(self._evict_from_address, (largest, *self._addresses.values()))):
             return True
         self._search_at = now + SEARCH_PAUSE_SECONDS * len(self._addresses)
         return False
 
-    def _make_room(self, address: _Address) -> bool:
+    def _evict_from_address(self, address: _Address) -> bool:
         for waiting in filter(None, (address.fresh, address.closing, address.resting)):
             oldest = next(iter(waiting.values()))
             if oldest.is_closing or self._clock.monotonic() - oldest.since >= self._choose_grace(address):

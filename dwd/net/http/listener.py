@@ -44,17 +44,26 @@ BACKLOG_SHARE = 16
 BATCH_SHARE = 256
 """Limits an accept batch to 1/BATCH_SHARE of the connection limit, so that a burst fits beside the transfers."""
 REFUSAL_BATCH_MAX = 64
-"""The most TLS handshakes that one turn of the loop begins in order to refuse a flood."""
+"""The maximum number of TLS handshakes started per event loop iteration to reject a connection flood."""
 SLOT_WAIT_SECONDS = 0.01
 REFUSAL_SECONDS = HANDSHAKE_SECONDS
 FLOOD_SHARE, FLOOD_KEPT_SHARE = 0.75, 0.05
-"""A backlog fuller than FLOOD_SHARE is a flood. It is then trimmed to FLOOD_KEPT_SHARE to keep responses quick."""
+"""A backlog that is fuller than FLOOD_SHARE counts as a connection flood.
+
+Connections are then rejected until the backlog is down to FLOOD_KEPT_SHARE, which keeps responses quick.
+"""
 FLOOD_SECONDS = 1.0
 """A flood is over when nobody was refused for this long."""
 FLOOD_WAIT_SECONDS = 4.0
-"""In a flood, a TLS client that has waited this long is closed, or handshakes would go to clients that gave up."""
+"""During a flood, a TLS connection that has waited this long is closed without a handshake.
+
+Otherwise handshakes would be wasted on clients that have given up.
+"""
 FLOOD_OPEN_MIN = 256
-"""With fewer open connections, a full backlog is a burst that the listener soon catches up with."""
+"""The minimum number of open connections at which a full backlog counts as a flood.
+
+Below it, the backlog is only a burst that the listener soon catches up with.
+"""
 PAUSE_SECONDS = 0.2
 """How long accepting pauses when even the reserve descriptor did not help."""
 SAY_SECONDS = 10.0
@@ -86,9 +95,11 @@ MakeProtocol = Callable[[Permit], asyncio.BaseProtocol]
 class Listener:
     """Accepts connections, and sends `refusal` to rejected ones. Call `start` and `close` once each, on one loop.
 
-    Only `start` uses `host` and `port`.
-    With `plain_too`, the first byte of each connection decides whether `tls` is used for it.
-    `health_checkers` may send a PROXY header, which is skipped. Where it is optional, their clients could forge it.
+    Only `start` uses `host` and `port`. With `plain_too`, the first byte of each connection decides whether `tls` is
+    used for it.
+
+    `health_checkers` may send a PROXY header. That header is ignored, because their clients could forge an optional
+    header.
     """
 
     def __init__(
@@ -136,7 +147,7 @@ class Listener:
         ]
 
     def take(self, sockets: Sequence[socket.socket]) -> None:
-        """Accept on these listening sockets too. `close` closes them."""
+        """Starts accepting connections on these additional listening sockets. `close` closes them."""
         for listening in sockets:
             if listening not in self._sockets:
                 listening.setblocking(False)
@@ -173,7 +184,7 @@ class Listener:
             listening.close()
         self._sockets.clear()
 
-    def _sweep_later(self) -> None:
+    def _schedule_sweep(self) -> None:
         if self._sweep is None:
             self._sweep = asyncio.get_running_loop().call_later(SWEEP_SECONDS, self._sweep_now)
 
@@ -183,7 +194,7 @@ class Listener:
         self._limiter.sweep()
         self._slots.evict_silent()
         if self._limiter.count or self._slots.connections:
-            self._sweep_later()
+            self._schedule_sweep()
 
     def _accept_batch(self, listening: socket.socket) -> None:
         """Accepts only a few connections per loop iteration.
@@ -191,15 +202,15 @@ class Listener:
         Each connection makes the iteration longer, and a request needs a dozen iterations.
         """
         is_flooded = self._limiter.count >= FLOOD_OPEN_MIN and self._refuse_flood(listening)
-        for _ in range(1 if is_flooded else self._choose_batch(listening)):
+        for _ in range(1 if is_flooded else self._choose_batch_size(listening)):
             if self._slots.is_listener_full():
                 self._slots.evict_silent()
-                self._pause(listening, SLOT_WAIT_SECONDS)
+                self._pause_accepting(listening, SLOT_WAIT_SECONDS)
                 break
             if not self._accept(listening):
                 break
 
-    def _choose_batch(self, listening: socket.socket) -> int:
+    def _choose_batch_size(self, listening: socket.socket) -> int:
         """Returns how many connections to accept. Batches grow under load, or the backlog would wait for seconds.
 
         A batch takes only part of the backlog, so that one long loop iteration does not cause another.
@@ -209,7 +220,8 @@ class Listener:
         return min(batch, 1 + waiting // BACKLOG_SHARE) if limit else batch
 
     def _refuse_flood(self, listening: socket.socket) -> bool:
-        """Refuses connections that arrive faster than the CPU serves them, and returns whether they do.
+        """Rejects connections that arrive faster than the CPU can serve them. Returns whether such a flood is under
+        way.
 
         The kernel would drop them without an answer once the backlog is full.
         """
@@ -241,13 +253,13 @@ class Listener:
         except OSError as error:
             if classify_errno(error.errno) is not Meaning.SHORT or not self._reject_with_reserve(listening):
                 self._warn("briefly not accepting connections", error=errno.errorcode.get(error.errno or 0, str(error)))
-                self._pause(listening, PAUSE_SECONDS)
+                self._pause_accepting(listening, PAUSE_SECONDS)
             return False
         self._admit(accepted, str(address[0]))
         return True
 
     def _admit(self, accepted: socket.socket, address: str) -> None:
-        self._sweep_later()
+        self._schedule_sweep()
         accepted.setblocking(False)
         connecting = _Connecting(accepted)
         proxies = self._proxies if self._proxies is not None and self._proxies.trusts(address) else None
@@ -272,7 +284,7 @@ class Listener:
     async def _connect(self, accepted: socket.socket, place: Permit, *, has_header: bool) -> None:
         try:
             place.proxied = await self._read_sender(accepted, has_header=has_header)
-            await self._attach(accepted, partial(self._make, place))
+            await self._attach_protocol(accepted, partial(self._make, place))
         except (OSError, asyncio.CancelledError) as error:  # the handshake failed, or its time was over
             if has_header and isinstance(error, OSError) and error.errno == errno.EPROTO:
                 self._warn("rejecting a trusted proxy that sends no PROXY header", address=place.address)
@@ -284,7 +296,7 @@ class Listener:
         try:
             async with asyncio.timeout(REFUSAL_SECONDS):
                 _ = await self._read_sender(accepted, has_header=has_header)
-                await self._attach(accepted, lambda: protocol)
+                await self._attach_protocol(accepted, lambda: protocol)
                 is_attached = True
                 await protocol.closed.wait()
         except (OSError, asyncio.CancelledError):
@@ -295,7 +307,10 @@ class Listener:
             self._slots.connections.discard(accepted)
 
     async def _read_sender(self, accepted: socket.socket, *, has_header: bool) -> Sender | None:
-        """Consumes the PROXY header, if there is one. Returns its client if that can be trusted. Raises OSError."""
+        """Consumes the PROXY header, if there is one. Raises OSError.
+
+        Returns the client that the header names if the header is trusted, and otherwise None.
+        """
         if has_header:
             async with asyncio.timeout(HANDSHAKE_SECONDS):
                 return await read_proxy_header(accepted)
@@ -303,7 +318,7 @@ class Listener:
             await _skip_proxy_header(accepted)
         return None
 
-    async def _attach(self, accepted: socket.socket, make: Callable[[], asyncio.BaseProtocol]) -> None:
+    async def _attach_protocol(self, accepted: socket.socket, make: Callable[[], asyncio.BaseProtocol]) -> None:
         """Gives the socket to a new protocol, after the TLS handshake if there is one. Raises OSError."""
         tls = self._tls
         if tls is None or (self._plain_too and await _peek(accepted, 1) != TLS_HANDSHAKE):
@@ -328,7 +343,7 @@ class Listener:
         RESERVED.refill()
         return True
 
-    def _pause(self, listening: socket.socket, seconds: float) -> None:
+    def _pause_accepting(self, listening: socket.socket, seconds: float) -> None:
         loop = asyncio.get_running_loop()
         loop.remove_reader(listening)
 

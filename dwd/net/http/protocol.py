@@ -70,7 +70,7 @@ class GuardedProtocol(RequestHandler):
         self._msg_queue_resume_size = PIPELINED_MAX - 1
 
     def cut(self, reason: str) -> None:
-        """Closes a waiting connection, with an error response if it has sent anything."""
+        """Closes a connection that is waiting for a request. If part of a request has arrived, sends an error first."""
         transport = self.transport
         has_partial_head = self._place.held > 0 and not self._place.busy
         if has_partial_head and transport is not None and not transport.is_closing():
@@ -78,7 +78,10 @@ class GuardedProtocol(RequestHandler):
         self.force_close()
 
     def shed(self, request: web.BaseRequest, address: str) -> bool:
-        """Aborts `request` and its connection if `address` is empty or the client's. Returns whether it did."""
+        """Aborts `request` and its connection to shed load, and returns whether it did.
+
+        If `address` is not empty, only a connection from that address is aborted.
+        """
         transport = self.transport
         if transport is None or address not in ("", self._place.address):
             return False

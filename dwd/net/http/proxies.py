@@ -43,11 +43,14 @@ class Sender:
     address: str = ""
     """The address without its port. It is empty if a proxy does not know it."""
     tls_version: str = ""
-    """The TLS version to this node, such as 1.3. It is empty if this hop or the client's uses plain HTTP."""
+    """The TLS version of the connection to this node, such as 1.3.
+
+    It is empty if that connection, or the client's connection to a proxy, uses plain HTTP.
+    """
     proxy_tls: bool = False
     """A trusted proxy says that the client has used TLS."""
     proxy_tls_version: str = ""
-    """The version between the client and a trusted proxy, if its PROXY header names one."""
+    """The TLS version between the client and a trusted proxy, if the PROXY header states it."""
 
 
 class TrustedProxies:

@@ -19,7 +19,10 @@ SILENT_SECONDS = 1.0
 
 
 class RefusalSlots:
-    """Bounds the TLS connections that are being refused. They have a reserve, and borrow half of the unused permits."""
+    """Limits the TLS connections that stay open only to receive an error response.
+
+    They have reserved slots, and may also use half of the listener's unused connection permits.
+    """
 
     def __init__(self, limiter: ConnectionLimiter) -> None:
         self._limiter = limiter

@@ -21,7 +21,7 @@ class ReloadingTls:
     idle_seconds = RELOAD_SECONDS
 
     def __init__(self, listener: str, certificate: Path, key: Path) -> None:
-        """Load the pair. Raises InvalidArgument when it cannot be used."""
+        """Loads the certificate and its key. Raises InvalidArgument if they cannot be used."""
         self.name = f"node.tls.{listener}"
         self._certificate = certificate
         self._key = key

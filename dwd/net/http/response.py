@@ -75,18 +75,18 @@ class ResponseWriter:
             pieces = (b"%x\r\n" % size, *pieces, b"\r\n")
         if self._head:
             self._request.writer.output_size += len(self._head)  # from now on no error may be answered
-            self._put((self._head, *pieces) if size else (self._head,))
+            self._write_to_transport((self._head, *pieces) if size else (self._head,))
             self._head = b""
         elif size:
-            self._put(pieces)
+            self._write_to_transport(pieces)
         return size
 
     def end(self) -> None:
         """Marks the end of a body whose length was not known, after its last `write`. Raises ConnectionError."""
         if self._chunked:
-            self._put((b"0\r\n\r\n",))
+            self._write_to_transport((b"0\r\n\r\n",))
 
-    def _put(self, pieces: Sequence[Buffer]) -> None:
+    def _write_to_transport(self, pieces: Sequence[Buffer]) -> None:
         transport = self._request.transport
         if transport is None or transport.is_closing():
             raise ConnectionResetError

@@ -23,9 +23,11 @@ UNSENT_BYTES_LOW = 64 * KIB
 """A paced download refills its socket below this level. Otherwise the kernel would queue megabytes per download."""
 WAKES_MAX = 32
 WAKE_SECONDS = 0.005
-"""Each turn of the event loop wakes one connection, and one more for each such interval that the last turn took.
-So small requests run between the refills, and a busy loop does not starve them. A refill must cost far less than
-the interval, or each turn would make the next one longer.
+"""The interval that sets how many waiting downloads are woken per event loop iteration.
+
+Each iteration wakes one connection, plus one for each such interval that the previous iteration took. Small requests
+thus run between socket refills, and a busy loop does not starve the refills. A refill must cost far less than this
+interval, or each iteration would make the next one longer.
 """
 _SIOCOUTQNSD = 0x894B
 

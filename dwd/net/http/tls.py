@@ -75,7 +75,7 @@ def _apply_crypto_policy(context: ssl.SSLContext) -> ssl.SSLContext:
 
 @contextmanager
 def _open_memory_file(content: bytes) -> Iterator[str]:
-    """Yields a path, because OpenSSL wants one. The content reaches no disk."""
+    """Yields the path of an in-memory file with this content. OpenSSL needs a path, and nothing reaches a disk."""
     with os.fdopen(portable.create_memory_file("dwd-tls"), "wb") as memory:
         memory.write(content)
         memory.flush()

@@ -17,7 +17,10 @@ SECRET_CHARS = 40
 
 _ID_ALPHABET = string.ascii_uppercase + "234567"
 _SECRET_ALPHABET = string.ascii_letters + string.digits
-"""Unlike AWS, omits `/` and `+`, which break tools that put secrets in URLs or commands. 238 bits remain."""
+"""The characters of a secret key, which give it 238 bits of entropy.
+
+Unlike AWS, dwd omits `/` and `+`, which break tools that put secrets in URLs or commands.
+"""
 
 
 @frozen
@@ -35,7 +38,7 @@ def new_access_key() -> AccessKey:
 
 
 def encrypt_secret(ring: Keyring, key: AccessKey) -> bytes:
-    """Returns the secret as the control group stores it. It decrypts only with this key's id."""
+    """Encrypts the key's secret for storage in the control group. Decryption requires the same key ID."""
     return ring.for_purpose(PURPOSE).seal(key.secret.encode(), context=context_of(key.id))
 
 

@@ -36,7 +36,7 @@ class ApiToken:
 def new_api_token() -> ApiToken:
     token_id = PREFIX + "".join(secrets.choice(_ID_ALPHABET) for _ in range(_ID_CHARS))
     word = f"{token_id}_{''.join(secrets.choice(_SECRET_ALPHABET) for _ in range(_SECRET_CHARS))}"
-    return ApiToken(id=token_id, word=word, digest=_digest(word))
+    return ApiToken(id=token_id, word=word, digest=_hash_token(word))
 
 
 def id_of(word: str) -> str | None:
@@ -46,14 +46,14 @@ def id_of(word: str) -> str | None:
 
 
 def parse_bearer_token_id(authorization: str) -> str:
-    """Returns the id that an Authorization header claims, whatever its scheme. It is empty where there is none."""
+    """Returns the unverified token ID in an Authorization header of any scheme, or an empty string."""
     return id_of(authorization.partition(" ")[2].strip()) or ""
 
 
 def matches_token_digest(word: str, digest: bytes) -> bool:
     """Returns whether the token matches `digest`, comparing in constant time."""
-    return hmac.compare_digest(_digest(word), digest)
+    return hmac.compare_digest(_hash_token(word), digest)
 
 
-def _digest(word: str) -> bytes:
+def _hash_token(word: str) -> bytes:
     return hashlib.sha256(word.encode()).digest()

@@ -16,9 +16,9 @@ TAG_BYTES = 16
 HEADER = struct.Struct(f">BI{SALT_BYTES}s")
 
 OVERHEAD_BYTES = HEADER.size + NONCE_BYTES + TAG_BYTES
-"""How much longer a box is than its plaintext."""
+"""The number of bytes that encryption adds to a plaintext."""
 LOCAL_BOX_BYTES_MAX = 128
-"""If the box of a named key is longer than this, the key is protected by Vault."""
+"""The largest encrypted size of a locally protected named key. A longer one is protected by Vault."""
 
 
 def box_version(box: bytes) -> int:

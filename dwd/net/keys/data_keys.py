@@ -34,10 +34,10 @@ OPENED_KEYS_MAX = 10_000
 STREAM_SALT_BYTES = 16
 BUCKET_PURPOSE = "bucket keys"
 NAMED_PURPOSE = "named keys"
-"""Purposes of the cluster keyring."""
+"""The `Keyring.for_purpose` labels used with the cluster keyring."""
 INLINE_PURPOSE = "inline objects"
 WRAP_PURPOSE = "data keys"
-"""Purposes of a bucket's, a named or a customer's key."""
+"""The `Keyring.for_purpose` labels used with a bucket key, a named key or a customer key."""
 
 _HEAD_BYTES = 4
 _STREAM_LABEL = b"dwd stream 1\0"
@@ -96,7 +96,7 @@ def decode_key_envelope(encoded: bytes) -> KeyEnvelope:
 
 
 class WrappingKey:
-    """A decrypted bucket, named or customer key. It wraps data keys; a bucket's also encrypts inline bytes."""
+    """A decrypted bucket, named or customer key, which wraps data keys. A bucket key also encrypts inline data."""
 
     def __init__(self, key: bytes) -> None:
         ring = Keyring({1: key}, active=1)

@@ -112,7 +112,7 @@ def run_known_answer_tests() -> list[str]:
         "Ed25519": _test_ed25519,
         "X25519": _test_x25519,
     }
-    return [name for name, test in tests.items() if not _passes(test)]
+    return [name for name, test in tests.items() if not _run_test(test)]
 
 
 def require_fips(library: OpenSsl) -> Provider:
@@ -133,7 +133,7 @@ def _fips_error(code: str, why: str) -> SafetyRefused:
     return SafetyRefused(f"fips.{code}", f"FIPS mode is enabled, but {why}", hint=HOW_TO)
 
 
-def _passes(test: Callable[[], bool]) -> bool:
+def _run_test(test: Callable[[], bool]) -> bool:
     try:
         return test()
     except (InternalError, InvalidSignature, UnsupportedAlgorithm, ValueError):

@@ -22,11 +22,12 @@ ADDRESS_CHARS_MAX = 300
 """A host name of 253 characters, a port and brackets."""
 INCARNATION_MAX = (1 << 62) - 1
 OUTBID_MAX = 1 << 45
-"""The most by which a node lets gossip raise its own incarnation: a thousand years in milliseconds. So a lying member
-cannot exhaust the numbers.
+"""The largest lead by which a gossiped incarnation may raise this node's own incarnation number.
+
+It equals a thousand years in milliseconds. The limit keeps a lying member from exhausting the numbers.
 """
 ASKED_MAX = 32
-"""The most addresses in one round. The rest follow in later rounds."""
+"""The maximum number of addresses probed in one discovery round. The rest follow in later rounds."""
 
 
 @frozen
@@ -63,7 +64,7 @@ class Hints:
         self._committed: dict[NodeId, str] = {}
         self._hints = {hint.node: hint for hint in remembered if hint.node != own}
         self._confirmed: set[NodeId] = set()
-        """The nodes whose hint the control group has committed at some point."""
+        """The nodes whose announced address the control group has committed at some point."""
         self._leads: dict[NodeId, tuple[str, ...]] = {}
 
     def set_committed(self, committed: Mapping[NodeId, str]) -> None:
@@ -130,7 +131,7 @@ class Hints:
         return tuple(self._hints[node] for node in sorted(self._hints))
 
     def uncommitted(self) -> tuple[Hint, ...]:
-        """Returns the hints that differ from the committed addresses. They must survive a restart."""
+        """Returns the announced addresses that differ from the committed ones. These must survive a restart."""
         return tuple(hint for hint in self.list_hints() if self._committed.get(hint.node) != hint.address)
 
 
@@ -147,7 +148,11 @@ def build_own_hint(previous: Hint | None, node: NodeId, address: str, now_unix_m
 
 
 def supersede_hint(own: Hint, heard: Hint) -> Hint:
-    """Returns this node's hint, with a higher incarnation if others have a conflicting one."""
+    """Returns the address announcement that this node should make after hearing `heard`.
+
+    If `heard` gives this node another address with an equal or higher incarnation, the result exceeds that incarnation.
+    Otherwise, or if `heard` is ahead by more than OUTBID_MAX, `own` is returned.
+    """
     ahead = heard.incarnation - own.incarnation
     if heard.node != own.node or heard.address == own.address or not 0 <= ahead <= OUTBID_MAX:
         return own
@@ -175,7 +180,7 @@ def list_address_candidates(hints: Hints, nodes: Iterable[NodeId], seeds: Sequen
 
 
 def select_round_candidates(found: Sequence[Candidate], number: int) -> tuple[Candidate, ...]:
-    """Returns the addresses for round `number`: all if they are few, or else the next ASKED_MAX."""
+    """Returns the addresses to probe in round `number`. Rounds rotate through them, at most ASKED_MAX at a time."""
     if len(found) <= ASKED_MAX:
         return tuple(found)
     start = number * ASKED_MAX % len(found)

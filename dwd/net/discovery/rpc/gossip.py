@@ -48,7 +48,7 @@ class GrpcGossip:
 
         Raises DwError if nobody or the wrong node answers, or if the peer does not know this method or this node.
         """
-        async with self._open(node, address) as channel:
+        async with self._open_channel(node, address) as channel:
             request = pb.TellRequest(address=own.address, incarnation=own.incarnation)
             reply = await call(wire.AddressesStub(channel).Tell, request, seconds=seconds, mutation=False)
         answered = None
@@ -61,7 +61,7 @@ class GrpcGossip:
         return GossipReply(answered=answered, heard=heard)
 
     @asynccontextmanager
-    async def _open(self, node: NodeId | None, address: str) -> AsyncIterator[grpc.aio.Channel]:
+    async def _open_channel(self, node: NodeId | None, address: str) -> AsyncIterator[grpc.aio.Channel]:
         """Yields the cached channel if it leads to `address`, or else a temporary one."""
         if node is not None and self._channels.find_address(node) == address:
             yield self._channels.to(node)
@@ -81,7 +81,7 @@ class _Servicer(wire.AddressesServicer):
         caller = peer_of(context).node_id
         if caller is None:
             raise PermissionDenied("addresses.nodes_only", "only cluster nodes can announce their addresses")
-        self._admit(caller)
+        self._check_rate_limit(caller)
         gossip = self._table.handle_announcement(_validate_hint(caller, request.address, request.incarnation))
         reply = pb.TellReply(node=self._table.node)
         if gossip.answered is not None:
@@ -90,7 +90,7 @@ class _Servicer(wire.AddressesServicer):
             reply.heard.add(node=hint.node, address=hint.address, incarnation=hint.incarnation)
         return reply
 
-    def _admit(self, caller: NodeId) -> None:
+    def _check_rate_limit(self, caller: NodeId) -> None:
         """Raises Busy if the node announces too often."""
         now = self._clock.monotonic()
         if now - self._last.get(caller, -TELL_SECONDS_MIN) < TELL_SECONDS_MIN:
@@ -105,7 +105,7 @@ class _Servicer(wire.AddressesServicer):
 
 
 def _validate_hint(node: NodeId, address: str, incarnation: int) -> Hint:
-    """Raises InvalidArgument for values that no correct node sends."""
+    """Builds a `Hint` from received values. Raises InvalidArgument for values that no correct node sends."""
     if not (0 < node < 1 << ID_BITS and is_address(address) and 0 < incarnation <= INCARNATION_MAX):
         raise InvalidArgument("addresses.malformed", f"invalid node address: {address[:ADDRESS_CHARS_MAX]!r}")
     return Hint(node=node, address=address, incarnation=incarnation)
