@@ -48,22 +48,13 @@ REFUSAL_BATCH_MAX = 64
 SLOT_WAIT_SECONDS = 0.01
 REFUSAL_SECONDS = HANDSHAKE_SECONDS
 FLOOD_SHARE, FLOOD_KEPT_SHARE = 0.75, 0.05
-"""A backlog that is fuller than FLOOD_SHARE counts as a connection flood.
-
-Connections are then rejected until the backlog is down to FLOOD_KEPT_SHARE, which keeps responses quick.
-"""
+"""A backlog fuller than FLOOD_SHARE is a flood. It is then trimmed to FLOOD_KEPT_SHARE to keep responses quick."""
 FLOOD_SECONDS = 1.0
 """A flood is over when nobody was refused for this long."""
 FLOOD_WAIT_SECONDS = 4.0
-"""During a flood, a TLS connection that has waited this long is closed without a handshake.
-
-Otherwise handshakes would be wasted on clients that have given up.
-"""
+"""In a flood, TLS connections this old are closed, so that no handshake is wasted on a client that gave up."""
 FLOOD_OPEN_MIN = 256
-"""The minimum number of open connections at which a full backlog counts as a flood.
-
-Below it, the backlog is only a burst that the listener soon catches up with.
-"""
+"""The fewest open connections at which a full backlog counts as a flood, rather than as a passing burst."""
 PAUSE_SECONDS = 0.2
 """How long accepting pauses when even the reserve descriptor did not help."""
 SAY_SECONDS = 10.0
@@ -307,10 +298,7 @@ class Listener:
             self._slots.connections.discard(accepted)
 
     async def _read_sender(self, accepted: socket.socket, *, has_header: bool) -> Sender | None:
-        """Consumes the PROXY header, if there is one. Raises OSError.
-
-        Returns the client that the header names if the header is trusted, and otherwise None.
-        """
+        """Consumes any PROXY header, and returns the client that a trusted header names. Raises OSError."""
         if has_header:
             async with asyncio.timeout(HANDSHAKE_SECONDS):
                 return await read_proxy_header(accepted)

@@ -41,7 +41,7 @@ async def open_listening_sockets(host: str, port: int, backlog: int, *, copies: 
 
 
 def measure_backlog(listening: socket.socket) -> tuple[int, int]:
-    """Returns how many connections wait to be accepted, and how many may. Both are 0 if the kernel does not tell."""
+    """Returns the accept backlog's length and limit. Both are 0 if the kernel does not report them."""
     try:
         waiting, limit = _BACKLOG.unpack(listening.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BACKLOG.size))
     except (OSError, struct.error):

@@ -105,7 +105,7 @@ class Keyring:
         return tuple(sorted(self._shared.keys.of_version))
 
     def for_purpose(self, purpose: str) -> Keyring:
-        """Returns a view of the same keys whose boxes decrypt only for the same purpose."""
+        """Returns a view of the same keys. Data that it encrypts can be decrypted only with the same purpose."""
         view = Keyring.__new__(Keyring)
         view._shared, view._purpose, view._opening, view._sealing = self._shared, purpose, {}, None  # noqa: SLF001
         return view
@@ -142,13 +142,13 @@ class Keyring:
         """Encrypts `plaintext`. Decryption requires the same context."""
         keys, sealing = self._shared.keys, self._sealing
         if sealing is None or sealing.keys is not keys or sealing.count >= SEALS_PER_SALT_MAX:
-            sealing = self._sealing = self._draw_salt(keys)
+            sealing = self._sealing = self._create_subkey(keys)
         sealing.count += 1
         nonce = os.urandom(NONCE_BYTES)
         return b"".join((sealing.header, nonce, sealing.cipher.encrypt(nonce, plaintext, context)))
 
     def open(self, box: bytes | memoryview, *, context: bytes) -> bytes:
-        """Decrypts a box.
+        """Decrypts a ciphertext (box) that `seal` produced.
 
         Raises Corrupt if it is damaged or has another context or purpose. Raises VersionRefused for an unknown key or
         format.
@@ -174,7 +174,7 @@ class Keyring:
         rows = [_RING_KEY.pack(version, key) for version, key in sorted(keys.of_version.items())]
         return _RING.pack(FORMAT, keys.active, len(rows)) + b"".join(rows)
 
-    def _draw_salt(self, keys: _Keys) -> _Sealing:
+    def _create_subkey(self, keys: _Keys) -> _Sealing:
         salt = os.urandom(SALT_BYTES)
         header = HEADER.pack(FORMAT, keys.active, salt)
         cipher = self._derive_subkey(keys.of_version[keys.active], salt)
@@ -231,7 +231,7 @@ def decode_keyring(content: bytes) -> Keyring:
 
 
 def encrypt_keyring(ring: Keyring, public_key: bytes) -> bytes:
-    """Returns the keyring in a box that only the node with the private key for `public_key` decrypts."""
+    """Encrypts the keyring so that only the node with the private key for `public_key` can decrypt it."""
     return encrypt_for(public_key, ring.encode(), context=NODE_CONTEXT)
 
 

@@ -50,7 +50,7 @@ def key_pair_of(private: bytes) -> NodeKeyPair:
 
 
 def encrypt_for(public_key: bytes, plaintext: bytes, *, context: bytes = b"") -> bytes:
-    """Returns a box that only the matching private key decrypts. Raises InvalidArgument for a bad public key."""
+    """Encrypts `plaintext` for the holder of the matching private key. Raises InvalidArgument for a bad key."""
     ephemeral = X25519PrivateKey.generate()
     try:
         shared = ephemeral.exchange(X25519PublicKey.from_public_bytes(public_key))
@@ -58,7 +58,7 @@ def encrypt_for(public_key: bytes, plaintext: bytes, *, context: bytes = b"") ->
         raise InvalidArgument("security.bad_key", "invalid public encryption key") from error
     sender_key = ephemeral.public_key().public_bytes_raw()
     header = bytes([FORMAT]) + sender_key
-    return header + AESGCM(_derive(shared, sender_key, public_key, context)).encrypt(_NONCE, plaintext, header)
+    return header + AESGCM(_derive_key(shared, sender_key, public_key, context)).encrypt(_NONCE, plaintext, header)
 
 
 def decrypt_box(key: NodeKeyPair, box: bytes, *, context: bytes = b"") -> bytes:
@@ -71,7 +71,7 @@ def decrypt_box(key: NodeKeyPair, box: bytes, *, context: bytes = b"") -> bytes:
     ephemeral = header[1:]
     try:
         shared = X25519PrivateKey.from_private_bytes(key.private).exchange(X25519PublicKey.from_public_bytes(ephemeral))
-        derived = _derive(shared, ephemeral, key.public, context)
+        derived = _derive_key(shared, ephemeral, key.public, context)
         return AESGCM(derived).decrypt(_NONCE, box[HEADER_BYTES:], header)
     except (InvalidTag, ValueError) as error:
         raise Corrupt(
@@ -79,7 +79,7 @@ def decrypt_box(key: NodeKeyPair, box: bytes, *, context: bytes = b"") -> bytes:
         ) from error
 
 
-def _derive(shared: bytes, ephemeral: bytes, recipient: bytes, context: bytes) -> bytes:
+def _derive_key(shared: bytes, ephemeral: bytes, recipient: bytes, context: bytes) -> bytes:
     return HKDF(algorithm=hashes.SHA256(), length=KEY_BYTES, salt=ephemeral + recipient, info=_LABEL + context).derive(
         shared
     )

@@ -7,7 +7,7 @@ import json
 from dwd.net.keys.keyring import Keyring
 
 PURPOSE = "remote keys"
-"""Keyring purpose under which they are encrypted."""
+"""The keyring purpose under which remote credentials are encrypted."""
 
 
 def encrypt_remote_keys(ring: Keyring, remote: str, *, secret_key: str, session_token: str) -> bytes:

@@ -43,7 +43,7 @@ KMS_UNAVAILABLE = "objects.kms_unavailable"
 CALL_SECONDS = 3.0
 RETRY_SECONDS = 2.0
 LAG_SECONDS = (0.1, 0.4, 1.5)
-"""The waits for a standby that has not yet seen a new token."""
+"""The delays between retries when a Vault standby has not yet replicated a new token."""
 WANTED_SECONDS = 900.0
 """How long a key keeps being refreshed after a cache miss.
 
@@ -62,7 +62,10 @@ _FETCHES = metrics.counter(
 
 @frozen
 class Transit:
-    """A transit key, and how to reach it. `secret` is a token, or with `role_id` the secret ID of an AppRole."""
+    """A key in Vault's transit engine, and how to reach it.
+
+    `secret` is a Vault token. If `role_id` is set, `secret` is that AppRole's secret ID instead.
+    """
 
     address: str
     mount: str
@@ -105,7 +108,7 @@ def open_vault_key(ring: Keyring, name: str, box: bytes) -> VaultKey:
 
 
 async def wrap(transit: Transit, key: bytes, *, cache_seconds: int, tokens: TokenSource | None = None) -> VaultKey:
-    """Encrypts a key, and proves that Vault gives it back. Raises Unavailable."""
+    """Encrypts a key in Vault, and verifies that Vault can decrypt it again. Raises Unavailable."""
     ciphertext = await _call_transit(
         transit, "encrypt", {"plaintext": base64.b64encode(key).decode()}, "ciphertext", tokens
     )
@@ -206,7 +209,7 @@ class VaultKeys:
         return key
 
     async def load(self, name: str, box: bytes) -> None:
-        """Waits for one attempt to fetch the key, unless it is cached. `get` then tells the outcome."""
+        """Waits for one attempt to fetch the key, unless it is cached. Call `get` for the key or the error."""
         if self._get_unexpired(cached := self._get_entry(name, box)) is None:
             self._start_fetch(cached)
             if cached.fetching is not None:
@@ -274,7 +277,10 @@ async def _get_unshared_token(transit: Transit, rejected: str) -> str:
 async def _call(
     transit: Transit, path: str, body: Mapping[str, str] | None, token: str, wanted: str
 ) -> Mapping[str, Any]:
-    """Returns one section of the response. Vault's own error text is left out, because S3 clients see the message."""
+    """Calls Vault's API, and returns the section of the response that `wanted` names.
+
+    Errors omit Vault's own text, because S3 clients see the message.
+    """
     url = f"{transit.address}/v1/{path}"
     status, location, document = await _send(transit, url, body, token)
     if status == HTTPStatus.TEMPORARY_REDIRECT and _may_follow(url, location):
@@ -292,7 +298,7 @@ async def _call(
 async def _send(
     transit: Transit, url: str, body: Mapping[str, str] | None, token: str
 ) -> tuple[int, str, Mapping[str, Any]]:
-    """Returns the status, the Location header and the document."""
+    """Sends one request to Vault. Returns the status, the Location header and the JSON body."""
     headers = {"Content-Type": "application/json", "X-Vault-Token": token, "X-Vault-Namespace": transit.namespace}
     try:
         async with send_guarded_request(

@@ -78,7 +78,10 @@ class Middleware:
         self.observers: list[Observer] = []
         """The callbacks that see each request and subrequest once, even if refused. See also `Request.count`."""
         self.sampling_secret = b""
-        """Selects the objects that gateway workers name in aggregated reports. Without it they report each request."""
+        """The secret that determines which objects gateway workers name in aggregated reports.
+
+        If it is empty, the workers report each request separately.
+        """
         self.suspects = Suspects()
         self.witness: AuditHook | None = None
 
@@ -111,7 +114,10 @@ class Middleware:
                 await _run_checks([check], replace(request))
 
     async def release(self, request: Request) -> None:
-        """Waits for the outcome's audit record if it must precede the response. Raises Unavailable."""
+        """Clears the response to be sent, after writing the outcome's audit record if that must come first.
+
+        Raises Unavailable.
+        """
         if self.witness is not None and (request.audit is _STRICT or request.effect in ALWAYS_RECORDED):
             await self.witness.conclude(request)
 
@@ -165,7 +171,10 @@ class Middleware:
 
 
 def _is_mutation(request: Request) -> bool:
-    """Returns whether the request changes data. A copy's source counts, because it is copied before the response."""
+    """Returns whether the request changes data.
+
+    Reading the source of a copy also counts, because the data is copied before the response is sent.
+    """
     return request.effect in CHANGES or (request.whole is not None and request.whole.effect in CHANGES)
 
 

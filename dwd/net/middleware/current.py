@@ -15,7 +15,7 @@ CHANGES_CHARACTERS_MAX = 512 * 1024
 
 _current: ContextVar[tuple[Middleware, Request]] = ContextVar("dwd_request")
 WRITING: ContextVar[Request] = ContextVar("dwd_writing")
-"""HTTP APIs set this around requests that may change objects. It costs less than `bind_request`."""
+"""The current request, which HTTP APIs set if it may change objects. This is cheaper than `bind_request`."""
 
 
 @contextmanager

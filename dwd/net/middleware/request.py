@@ -29,20 +29,20 @@ class Effect(StrEnum):
     LOOK = "look"
     """Reads cluster state or bucket settings. It is also the default for unclassified requests."""
     LIST = "list"
-    """It returns the names of objects."""
+    """Returns the names of objects."""
     READ = "read"
-    """It returns the content, the metadata or the tags of an object."""
+    """Returns the content, metadata or tags of an object."""
     WRITE = "write"
     DELETE = "delete"
     POLICY = "policy"
     """Creates, deletes or configures a bucket, or changes an object's ACL, retention or legal hold."""
     INSPECT = "inspect"
-    """It reads something sensitive that is not an object, such as the audit log."""
+    """Reads something sensitive that is not an object, such as the audit log."""
     ADMIN = "admin"
-    """It changes the cluster."""
+    """Changes the cluster."""
     SIGN_IN = "sign-in"
     QUERY = "query"
-    """It runs a statement of SQL. Each object and table that this reads is a request of its own."""
+    """Runs an SQL statement. Each object and table that the statement reads is a separate request."""
 
 
 CHANGES = frozenset({Effect.WRITE, Effect.DELETE, Effect.POLICY, Effect.ADMIN})
@@ -103,7 +103,7 @@ class Request:
     signature_v2: bool = False
     """The URL or the form is signed with Signature Version 2."""
     whole: Request | None = None
-    """The request of which this is a part: one key of a batch, or the source of a copy."""
+    """The parent of a subrequest. Examples of subrequests are one key of a batch and the source of a copy."""
     message: object = field(default=None, repr=False)
     """The protobuf message of a call of the admin API. It may hold secrets."""
     fields: str = ""
@@ -133,7 +133,10 @@ class Request:
     recorded: bool = False
     """Whether the request's outcome has been passed to the audit log."""
     count: int = 1
-    """The number of requests, differing only in object, that a gateway worker has merged. `size` is their total."""
+    """The number of requests that this one represents.
+
+    A gateway worker merges requests that differ only in their object. `size` is then their total size.
+    """
     followed: Mapping[str, bytes] | None = field(default=None, repr=False)
     """Replaces `key` and `sample` in a merged request. It has only the objects that intrusion detection tracks."""
 

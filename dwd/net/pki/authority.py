@@ -80,12 +80,14 @@ class Authority:
             raise InvalidArgument("security.too_many_names", f"a node can have at most {NODE_NAMES_MAX} names")
         general = [x509.DNSName(node_server_name(node_id)), x509.DNSName(NODE_DOMAIN), *map(_parse_alt_name, names)]
         key = _verify_request(request)
-        return self._certify(key, PeerKind.NODE, hex_id(node_id), general, clock=clock, lasting=lasting, since=since)
+        return self._sign_certificate(
+            key, PeerKind.NODE, hex_id(node_id), general, clock=clock, lasting=lasting, since=since
+        )
 
     def sign_operator(self, request: bytes, name: str, *, clock: Clock, lasting: timedelta = OPERATOR_LIFE) -> bytes:
         """Returns an operator's certificate in PEM."""
         key = _verify_request(request)
-        return self._certify(key, PeerKind.OPERATOR, name, [], clock=clock, lasting=lasting)
+        return self._sign_certificate(key, PeerKind.OPERATOR, name, [], clock=clock, lasting=lasting)
 
     def issue_operator(self, name: str, *, clock: Clock, lasting: timedelta = OPERATOR_LIFE) -> Credential:
         """Generates a key and a certificate for an operator."""
@@ -102,7 +104,7 @@ class Authority:
 
     def _issue(self, kind: PeerKind, name: str, *, clock: Clock, lasting: timedelta) -> Credential:
         key = new_private_key()
-        certificate = self._certify(key.public_key(), kind, name, [], clock=clock, lasting=lasting)
+        certificate = self._sign_certificate(key.public_key(), kind, name, [], clock=clock, lasting=lasting)
         return Credential(
             cluster_id=self.cluster_id,
             authority=self.certificate,
@@ -110,7 +112,7 @@ class Authority:
             key=private_key_pem(key),
         )
 
-    def _certify(
+    def _sign_certificate(
         self,
         key: ec.EllipticCurvePublicKey,
         kind: PeerKind,

@@ -99,7 +99,7 @@ def create(directory: Path, identity: Identity) -> None:
 def renew(directory: Path, identity: Identity, *, certificate: bytes, key: bytes, clock: Clock) -> Identity:
     """Replaces the node's certificate and key (PEM) atomically and durably."""
     renewed = replace(identity, credential=replace(identity.credential, certificate=certificate, key=key))
-    _check(directory, renewed, clock)
+    _verify_identity(directory, renewed, clock)
     write_private(directory / NODE_FILE, _encode_node_file(renewed.credential))
     return renewed
 
@@ -108,13 +108,16 @@ def set_trusted_authorities(directory: Path, identity: Identity, authorities: It
     """Trust exactly these authorities (PEM), durably. Raises Corrupt when none signed the node's certificate."""
     bundle = bundle_of(authorities)
     trusting = replace(identity, credential=replace(identity.credential, authority=bundle))
-    _check(directory, trusting, None)
+    _verify_identity(directory, trusting, None)
     write_private(directory / AUTHORITY_FILE, bundle, mode=0o644)
     return trusting
 
 
 def mark_finalized(directory: Path, series: str) -> None:
-    """Keeps dwd 1.0 from using the identity. An empty `series` undoes that. Raises Corrupt, StorageFailed."""
+    """Marks the identity file as finalized at release `series`, so that dwd 1.0 refuses to use it.
+
+    An empty `series` removes the mark. Raises Corrupt or StorageFailed.
+    """
     path, form = directory / IDENTITY_FILE, f"{_FINALIZED}{series})" if series else FORMAT
     try:
         description = dict(json.loads(_read(path, secret=False)))
@@ -157,11 +160,11 @@ def load(
         ),
         sealing=_load_encryption_key(directory / SEALING_FILE),
     )
-    _check(directory, identity, None if although_expired else clock)
+    _verify_identity(directory, identity, None if although_expired else clock)
     return identity
 
 
-def _check(directory: Path, identity: Identity, clock: Clock | None) -> None:
+def _verify_identity(directory: Path, identity: Identity, clock: Clock | None) -> None:
     """Verifies that the key, certificate, CA and node ID match. Checks the dates only if given a clock."""
     credential = identity.credential
     try:

@@ -75,7 +75,7 @@ class Peer:
     key: bytes = b""
     """SHA-256 of its public key."""
     person: str = ""
-    """Who signed in for the token, as oidc/PROVIDER/SUBJECT."""
+    """The person who signed in to obtain the token, as oidc/PROVIDER/SUBJECT."""
 
     def __str__(self) -> str:
         return f"{self.kind.value}/{self.name}"

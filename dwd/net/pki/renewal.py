@@ -21,7 +21,7 @@ WHOLE = timedelta(days=90)
 """The lifetime that both alarm thresholds assume."""
 SLACK = timedelta(minutes=1)
 BACKDATE = timedelta(minutes=10)
-"""Clocks of the cluster may be off by minutes; a new certificate must already be valid on all of them."""
+"""How far a new certificate's validity starts in the past, so that nodes with slow clocks accept it too."""
 
 
 class Alarm(IntEnum):

@@ -33,24 +33,25 @@ class Rewrapper:
         return box_version(box) == self._ring.active_version
 
     def rewrap_authority_key(self, box: bytes) -> bytes:
-        return self._reseal(authority.PURPOSE, box, authority.CONTEXT)
+        return self._reencrypt(authority.PURPOSE, box, authority.CONTEXT)
 
     def rewrap_access_key(self, access_key: str, box: bytes) -> bytes:
-        return self._reseal(access_keys.PURPOSE, box, access_keys.context_of(access_key))
+        return self._reencrypt(access_keys.PURPOSE, box, access_keys.context_of(access_key))
 
     def rewrap_bucket_key(self, bucket: str, box: bytes) -> bytes:
-        return self._reseal(BUCKET_PURPOSE, box, bucket.encode())
+        return self._reencrypt(BUCKET_PURPOSE, box, bucket.encode())
 
     def named_key(self, name: str, box: bytes) -> bytes:
-        return self._reseal(NAMED_PURPOSE, box, name.encode())
+        """Re-encrypts a named key with the cluster's active key."""
+        return self._reencrypt(NAMED_PURPOSE, box, name.encode())
 
     def rewrap_remote_keys(self, name: str, box: bytes) -> bytes:
-        return self._reseal(remote_keys.PURPOSE, box, remote_keys.context_of(name))
+        return self._reencrypt(remote_keys.PURPOSE, box, remote_keys.context_of(name))
 
     def rewrap_record_secret(self, path: str, box: bytes) -> bytes:
-        return self._reseal(RECORD_PURPOSE, box, path.encode())
+        return self._reencrypt(RECORD_PURPOSE, box, path.encode())
 
-    def _reseal(self, purpose: str, box: bytes, context: bytes) -> bytes:
+    def _reencrypt(self, purpose: str, box: bytes, context: bytes) -> bytes:
         """Re-encrypts `box` with the active key. Raises Corrupt or VersionRefused."""
         view = self._views[purpose]
         return view.seal(view.open(box, context=context), context=context)

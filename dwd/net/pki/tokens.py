@@ -86,7 +86,10 @@ def decode_token(text: str, *, clock: Clock) -> JoinToken:
 
 
 def cluster_of_token(text: str) -> ClusterId:
-    """Returns the token's cluster, even if expired. Raises InvalidArgument unless it is whole and of this version."""
+    """Returns the cluster ID in a join token, even an expired one.
+
+    Raises InvalidArgument if the token is malformed, damaged or of another version.
+    """
     return _parse(_decode_payload("".join(text.split()))).cluster_id
 
 

@@ -13,7 +13,10 @@ from dwd.base.errors import DeadlineExceeded, OutcomeUnknown, Unavailable
 from dwd.net.rpc.errors import translate
 
 OVERDUE_SECONDS = 0.25
-"""gRPC can keep a call beyond its deadline while its connection loses every packet, until that connection times out."""
+"""How long after its deadline a call is canceled locally.
+
+If a connection loses every packet, gRPC can keep a call open until that connection times out.
+"""
 
 Answer = TypeVar("Answer")
 Question = TypeVar("Question")

@@ -43,7 +43,7 @@ _log = structlog.get_logger("dwd.rpc")
 
 
 class ChannelKind(Enum):
-    """Each kind has its own connection, so that a heartbeat never waits behind megabytes."""
+    """The traffic class of a channel. Each class has its own connection, so bulk data never delays a heartbeat."""
 
     URGENT = "urgent"
     """Small messages: consensus, control."""
@@ -100,7 +100,7 @@ class Channels:
         """Makes TCP retransmit sooner on connections to these addresses. See `retransmit_sooner`."""
         self._to_tune.update(addresses)
         if self._to_tune and not self._closed and (self._tuning is None or self._tuning.done()):
-            self._tuning = self._tasks.spawn(self._tune(), name="tune")
+            self._tuning = self._tasks.spawn(self._tune_retransmission(), name="tune")
 
     def address(self, node_id: NodeId) -> str:
         """Returns the address used to call the node. Raises NotFound."""
@@ -174,7 +174,7 @@ class Channels:
         self._kept[cache_key] = _CachedChannel(address=address, channel=channel)
         return channel
 
-    async def _tune(self) -> None:
+    async def _tune_retransmission(self) -> None:
         while self._to_tune:
             addresses, self._to_tune = self._to_tune, set()
             await asyncio.to_thread(retransmit_sooner, addresses)

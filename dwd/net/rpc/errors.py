@@ -50,7 +50,7 @@ _REFUSED: dict[grpc.StatusCode, tuple[type[DwError], str]] = {
 _BROKEN = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED)
 _TOO_LARGE = "larger than max"
 _ANSWER_TOO_LARGE = ("CLIENT: Received", "SERVER: Sent")
-"""These messages mean that the call ran, and only its response was too large."""
+"""Fragments of gRPC error messages which mean that the call ran, and only its response was too large."""
 _NEVER_SENT = ("failed to connect to all addresses", "connections to all backends failing")
 """gRPC's messages for a failure to connect.
 
@@ -59,7 +59,7 @@ it.
 """
 _UNTRUSTED = ("CERTIFICATE", "andshake", "certificate", "Hostname Verification")
 _INTERRUPTED = ("Handshake read failed", "Handshake write failed", "Handshake timed out")
-"""These say nothing about certificates. A proxy whose server is down causes them."""
+"""Handshake errors that do not indicate a certificate problem. A proxy whose server is down causes them."""
 
 
 def status_of(error: DwError) -> grpc.StatusCode:
@@ -80,7 +80,7 @@ async def abort(context: grpc.aio.ServicerContext[Any, Any], error: DwError) -> 
 
 def translate(error: grpc.RpcError, *, sent: bool) -> DwError:
     """Converts a failed call to a DwError. Set `sent` if the request may have changed the peer's state."""
-    status, details, carried = _parts(error)
+    status, details, carried = _unpack_rpc_error(error)
     if carried is not None:
         if sent and status is grpc.StatusCode.INTERNAL and type(carried) is DwError:
             return errors.OutcomeUnknown(carried.code, carried.message, hint=carried.hint, **carried.fields)
@@ -114,7 +114,7 @@ def _translate_status(status: grpc.StatusCode, details: str, *, sent: bool) -> D
     return DwError("rpc.failed", f"{status.name}: {details}")
 
 
-def _parts(error: grpc.RpcError) -> tuple[grpc.StatusCode, str, DwError | None]:
+def _unpack_rpc_error(error: grpc.RpcError) -> tuple[grpc.StatusCode, str, DwError | None]:
     if isinstance(error, grpc.aio.AioRpcError):
         trailing: Any = error.trailing_metadata()
         details = error.details()

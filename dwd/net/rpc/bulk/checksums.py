@@ -12,7 +12,7 @@ _CRC_BYTES = 4
 
 
 class Checksummed:
-    """Implements `Opened[Buffer]`. `read` raises Unavailable for a damaged message."""
+    """A stream that adds a checksum to each message. `read` raises Unavailable for a damaged message."""
 
     def __init__(self, inner: SocketCarrier) -> None:
         self._inner = inner

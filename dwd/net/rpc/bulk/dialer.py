@@ -27,15 +27,18 @@ from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.tasks import Tasks
 
 CONNECT_SECONDS = 1.5
-"""How long a firewall that drops packets can delay a new stream. Writes abandon a silent device after 2 s."""
+"""The timeout for connecting a bulk socket, and thus how long a firewall that drops packets can delay a stream.
+
+Writes abandon an unresponsive device after 2 s.
+"""
 RETRY_SECONDS_MIN = 30.0
 RETRY_SECONDS_MAX = 3_600.0
-"""A stream on gRPC keeps trying for a bulk socket. Its pause doubles each time, within these bounds."""
+"""The bounds of the doubling pause between attempts to get a bulk socket, after a fallback to gRPC."""
 
 Detour = Callable[[NodeId, int], tuple[str, int]]
 """Given a node and its bulk port, returns the host and port to dial."""
 Retire = Callable[[], None]
-"""Tells the owner of a stream on gRPC that a new stream would get a bulk socket."""
+"""A callback that tells the owner of a gRPC fallback stream that reopening it would now get a bulk socket."""
 
 _OPENED = metrics.counter(
     "dwd.rpc.bulk.streams",
@@ -81,14 +84,14 @@ class BulkDialer:
             return opened
         ending.close()
         self.has_parts.discard(node)  # gRPC carries fewer streams better; a later bulk socket tells again
-        call = self._call(node, otherwise)
+        call = self._start_call(node, otherwise)
         ending.callback(call.cancel)
         if retire is not None and self._mode is not BulkMode.OFF:
             ending.callback(self._tasks.spawn(_retry_bulk_socket(request_socket, retire), name="retry").cancel)
         _OPENED.add(1, way="grpc")
         return GrpcStream[Buffer](call)
 
-    def _call(self, node: NodeId, method: str, part: int = 0) -> Any:
+    def _start_call(self, node: NodeId, method: str, part: int = 0) -> Any:
         """Starts a streaming call. It looks up the channel each time, because certificate renewal replaces channels."""
         return self._channels.to(node, ChannelKind.BULK).stream_stream(method)(
             metadata=[(PART, hex_id(part))] if part else None
@@ -101,14 +104,17 @@ class BulkDialer:
             or self._channels.address(node).startswith(TUNNEL)
         ):
             return None
-        call = self._call(node, self._mode.method(lane), part)
+        call = self._start_call(node, self._mode.method(lane), part)
         self._calls.add(call)
         call.add_done_callback(self._calls.discard)
         ending.callback(call.cancel)
-        return await self._take_offer(node, call, ending)
+        return await self._connect_with_ticket(node, call, ending)
 
-    async def _take_offer(self, node: NodeId, call: Any, ending: ExitStack) -> _BulkSocket | None:
-        """Returns the bulk socket, or None if the node answers but none is opened. Raises the call's error."""
+    async def _connect_with_ticket(self, node: NodeId, call: Any, ending: ExitStack) -> _BulkSocket | None:
+        """Reads the offered port and ticket from the gRPC call, and connects a bulk socket with them.
+
+        Returns None if the node answers but no socket can be opened. Raises the call's error.
+        """
         credential = self._channels.credential if self._mode is BulkMode.TLS else None  # that of the call
         try:
             port, ticket = OFFER.unpack(await GrpcStream[bytes](call).read() or b"")
@@ -145,7 +151,7 @@ class _BulkSocket:
     """A bulk socket and the gRPC call that authorized it. If the socket breaks, `read` prefers the call's error."""
 
     def __init__(self, socket: Opened[Buffer], call: GrpcStream[bytes]) -> None:
-        self._socket, self._call = socket, call
+        self._socket, self._start_call = socket, call
         self.write, self.finish, self.cut = socket.write, socket.finish, socket.cut
 
     async def read(self) -> Buffer | None:
@@ -154,7 +160,7 @@ class _BulkSocket:
         except Unavailable:
             with suppress(TimeoutError):
                 async with asyncio.timeout(CONNECT_SECONDS):
-                    _ = await self._call.read()
+                    _ = await self._start_call.read()
             raise
 
 
@@ -195,7 +201,10 @@ class LazyStream:
 
 
 async def _retry_bulk_socket(ask: Callable[[ExitStack], Awaitable[_BulkSocket | None]], retire: Retire) -> None:
-    """Retries for a bulk socket in the background, so that no request waits for a blocked port. Then calls `retire`."""
+    """Retries until a bulk socket can be opened, and then calls `retire`.
+
+    It runs in the background, so that no request waits for a blocked port.
+    """
     pause, connected = RETRY_SECONDS_MIN, False
     while not connected:
         await asyncio.sleep(pause)

@@ -38,7 +38,10 @@ REFUSED = metrics.counter(
 async def connect(
     host: str, port: int, ticket: bytes, credential: Credential | None, name: str
 ) -> tuple[Opened[Buffer], bytes]:
-    """Returns the carrier and the greeting. The server's certificate must have `name`. Raises OSError, DwError."""
+    """Connects to a bulk port and presents the ticket. Returns the stream and the server's first message.
+
+    The server's certificate must contain `name`. Raises OSError or DwError.
+    """
     loop = asyncio.get_running_loop()
     family, *_, address = (await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM))[0]
     with ExitStack() as cleanup:
@@ -70,7 +73,10 @@ async def read_ticket(connection: socket.socket) -> bytes:
 async def accept(
     connection: socket.socket, credential: Credential | None, caller: bytes, *, has_parts: bool = False
 ) -> Opened[Buffer]:
-    """Takes over a connection whose ticket was read. `caller` is a certificate in PEM. Raises OSError, DwError."""
+    """Completes the server's side of the handshake after the ticket was read, and returns the stream.
+
+    With TLS, the client must present the PEM certificate `caller`. Raises OSError or DwError.
+    """
     with ExitStack() as cleanup:
         cleanup.callback(REFUSED.add, 1)
         sock = cleanup.enter_context(socket.socket(fileno=connection.detach()))

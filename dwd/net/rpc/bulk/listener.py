@@ -39,7 +39,10 @@ class BulkListener:
     """The server for bulk sockets. It listens from its creation until `close`."""
 
     def __init__(self, host: str, port: int = 0, credential: Credential | None = None) -> None:
-        """Without a credential it uses no TLS. Raises InvalidArgument (cannot listen) and Unavailable (port taken)."""
+        """Binds the port and starts accepting. Without a credential, connections use no TLS.
+
+        Raises Unavailable if the port is taken, and InvalidArgument if it cannot listen for another reason.
+        """
         self.mode = BulkMode.CLEAR if credential is None else BulkMode.TLS
         self.credential = credential
         self._tickets = Tickets(get_bulk_socket_limit())
@@ -51,7 +54,7 @@ class BulkListener:
         self._socket.setblocking(False)
         self.port: int = self._socket.getsockname()[1]
         self._tasks = Tasks("rpc.bulk", _log_failure)
-        _ = self._tasks.spawn(self._accept(), name="accept")
+        _ = self._tasks.spawn(self._accept_forever(), name="accept")
 
     async def serve(
         self, context: Context, serve: Callable[[Carrier[Buffer]], Awaitable[None]], *, has_parts: bool = False
@@ -93,7 +96,7 @@ class BulkListener:
         await self._tasks.close()
         self._socket.close()
 
-    async def _accept(self) -> None:
+    async def _accept_forever(self) -> None:
         while True:
             try:
                 connection, address = await asyncio.get_running_loop().sock_accept(self._socket)
@@ -101,12 +104,12 @@ class BulkListener:
                 await asyncio.sleep(PAUSE_SECONDS)
                 continue
             if self._tickets.outstanding and len(self._tasks) <= HANDSHAKES_MAX:
-                _ = self._tasks.spawn(self._admit(connection, address[0]), name="admit")
+                _ = self._tasks.spawn(self._redeem_ticket(connection, address[0]), name="admit")
             else:
                 handshake.REFUSED.add(1)
                 connection.close()
 
-    async def _admit(self, connection: socket.socket, host: str) -> None:
+    async def _redeem_ticket(self, connection: socket.socket, host: str) -> None:
         try:
             with ExitStack() as unless_admitted:
                 unless_admitted.callback(connection.close)

@@ -22,7 +22,7 @@ TICKET_BYTES = 32
 TICKET_SECONDS = 5.0
 """How long a ticket is good."""
 PART = "dwd-part"
-"""The metadata with which a call asks for the process of one device."""
+"""The gRPC metadata key with which a call asks to be served by a specific device's process."""
 HAS_PARTS = b"\1"
 """The greeting of a node that runs a process per device."""
 OFFER = struct.Struct(f">H{TICKET_BYTES}s")
@@ -50,7 +50,7 @@ class BulkMode(StrEnum):
 
 
 class Tickets:
-    """The tickets of one listener. At most `limit` are out or in use."""
+    """The tickets of one listener. At most `limit` may be awaiting redemption or in use."""
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
@@ -63,9 +63,9 @@ class Tickets:
 
     @contextmanager
     def issue(self, host: str) -> Iterator[tuple[bytes, asyncio.Future[socket.socket]]]:
-        """Yields a ticket and a future of the connection that presents it. Both end with the block. Raises Busy.
+        """Yields a new ticket, and a future of the connection that presents it from the IP address `host`.
 
-        `host` is the IP address from which it must be shown.
+        When the block exits, the ticket is revoked and the connection is closed. Raises Busy.
         """
         if len(self._issued) >= self._limit:
             raise Busy("bulk.too_many_lanes", f"this node has reached its limit of {self._limit} bulk connections")

@@ -65,7 +65,7 @@ class RpcClient(Generic[Q, A, T, Message]):
 
     @property
     def ended(self) -> bool:
-        """Whether the stream is over."""
+        """Whether the stream has ended."""
         return self._end_reason.done()
 
     @property
@@ -95,8 +95,8 @@ class RpcClient(Generic[Q, A, T, Message]):
             purpose=purpose,
         )
         if deadline < self._sweep_at:
-            self._sweep_later(deadline, now)
-        self._wake_up()
+            self._schedule_expiry(deadline, now)
+        self._wake_writer()
         return future
 
     def look(self) -> int:
@@ -163,7 +163,7 @@ class RpcClient(Generic[Q, A, T, Message]):
             if pending is not None and not pending.waiter.done():
                 pending.waiter.set_result(answer)
         if core.queued:
-            self._wake_up()
+            self._wake_writer()
         self._end_if_finished()
 
     async def _write(self, carrier: Opened[Message]) -> None:
@@ -185,26 +185,26 @@ class RpcClient(Generic[Q, A, T, Message]):
         finally:
             self.end(reason)
 
-    def _wake_up(self) -> None:
+    def _wake_writer(self) -> None:
         wake, self._wake = self._wake, None
         if wake is not None and not wake.done():
             wake.set_result(None)
 
-    def _sweep_later(self, deadline: float, now: float) -> None:
+    def _schedule_expiry(self, deadline: float, now: float) -> None:
         if self._sweep is not None:
             self._sweep.cancel()
         self._sweep_at = deadline
-        self._sweep = self._loop.call_later(max(deadline - now, SWEEP_SECONDS_MIN), self._sweep_now)
+        self._sweep = self._loop.call_later(max(deadline - now, SWEEP_SECONDS_MIN), self._expire_requests)
 
-    def _sweep_now(self) -> None:
+    def _expire_requests(self) -> None:
         self._sweep, self._sweep_at = None, NEVER
         now = self._clock.monotonic()
         late = self._core.expire(now)
         self._fail(late, DeadlineExceeded("exchange.deadline", "the node did not respond in time"))
         if self._core.next_deadline != NEVER:
-            self._sweep_later(self._core.next_deadline, now)
+            self._schedule_expiry(self._core.next_deadline, now)
         if late:
-            self._wake_up()
+            self._wake_writer()
         self._end_if_finished()
 
     def _fail(self, requests: Iterable[Request[Q, T, A]], why: DwError) -> None:

@@ -19,14 +19,17 @@ _ENTRY = struct.Struct(">IQ")
 ENTRY_HEAD_BYTES = _ENTRY.size
 
 SCATTERED_BYTES_MIN = 128 * KIB
-"""From this mean size of an entry, copying costs more than sending each piece by itself."""
+"""The mean entry size above which pieces are sent separately, because joining them would cost more."""
 
 Pieces = Sequence[Buffer]
 
 
 @frozen(kw_only=False)
 class Scattered:
-    """One message in pieces. Hazard: they must not change afterwards, for a socket may send them much later."""
+    """A message that consists of several buffers.
+
+    Hazard: the buffers must not be modified afterwards, because a socket may send them much later.
+    """
 
     pieces: Pieces
 
