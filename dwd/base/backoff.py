@@ -10,7 +10,7 @@ from typing import TypeVar
 from dwd.base.clock import Rng
 
 DOUBLINGS_MAX = 64
-"""Every back-off has reached its longest pause by then. Counting further would only overflow."""
+"""The cap on the exponent, which prevents overflow. Every backoff has reached its longest pause by then."""
 
 N = TypeVar("N", int, float)
 
@@ -21,7 +21,7 @@ def exponential(doublings: int, first: float, longest: float) -> float:
 
 
 def doubled(last: N, first: N, longest: N) -> N:
-    """Returns the pause that follows `last`, which is 0 before the first one."""
+    """Returns twice the `last` pause, kept between `first` and `longest`. Pass 0 as `last` for the first pause."""
     return min(max(2 * last, first), longest)
 
 

@@ -15,7 +15,7 @@ from dwd.base.clock import Rng
 from dwd.base.frozen import frozen
 
 SECONDS_MIN = 0.000_1
-"""Faster answers count as this fast: below it differences are noise."""
+"""The floor for measured latencies. Differences below it are noise."""
 _TIE_BITS = 16
 
 

@@ -24,7 +24,10 @@ _piece_at = (ctypes.c_ubyte * PIECE_BYTES).from_address
 
 
 def extend_by_google(crc: int, address: int, size: int) -> int:
-    """Implements `Routine`. The extension takes no views, so it gets ctypes arrays, and a copy of the rest."""
+    """Continues a CRC32C over memory at `address`, using google-crc32c. Implements `Routine`.
+
+    That library accepts no memoryviews. So full pieces are passed as ctypes arrays, and the remainder is copied.
+    """
     while size >= PIECE_BYTES:
         crc = _extend(crc, _piece_at(address))
         address, size = address + PIECE_BYTES, size - PIECE_BYTES
@@ -73,7 +76,7 @@ def combine_pages(sums: Iterable[int], page_bytes: int, crc: int = 0) -> int:
 
 @cache
 def _build_shift_tables(page_bytes: int) -> list[list[int]]:
-    """Returns the shift over one page as four tables, one for each byte of a checksum."""
+    """Builds the lookup tables that shift a checksum past one page. Each of its four bytes has a table."""
     zeros, tables = bytes(page_bytes), [[0], [0], [0], [0]]
     of_zeros = crc32c(zeros)
     for bit in range(32):

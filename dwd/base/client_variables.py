@@ -8,7 +8,7 @@ from collections.abc import Mapping
 CONTEXT_VARIABLE = "DWCTL_CLUSTER"
 """Names the cluster that dwctl talks to."""
 STALE = ("AWS_PROFILE", "AWS_SESSION_TOKEN", "AWS_ENDPOINT_URL_S3")
-"""Leftover variables of another account, which would override these or invalidate the signature."""
+"""Variables that may be left over from another account. They would override dwd's or invalidate the signature."""
 
 
 def s3_variables(s3: Mapping[str, str]) -> dict[str, str]:

@@ -14,7 +14,10 @@ _CONTROLS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]
 _BLANKS = re.compile(r"[\u034f\u115f\u1160\u17b4\u17b5\u3164\uffa0\ufe00-\ufe0f\U000e0100-\U000e01ef]")
 """Python calls these characters printable, but they show nothing."""
 MODIFIERS = re.compile(r"[\u200c\u200d\ufe00-\ufe0f\U000e0100-\U000e01ef]")
-"""Joiners and variation selectors. Persian, Indic scripts and emoji need them, but after ASCII they only hide."""
+"""Matches joiners and variation selectors.
+
+Persian, Indic scripts and emoji need them. After an ASCII character they are merely invisible.
+"""
 _KEYCAP = re.compile(r"(?<=[0-9#*])\ufe0f\u20e3")
 _BEYOND_ASCII = re.compile(r"[^ -~]")
 

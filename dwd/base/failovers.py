@@ -37,7 +37,10 @@ class Risk:
     rpo_ms: int = 0
     """The time from the oldest of these writes until the region was lost, or until it accepted the last one."""
     is_measured: bool = False
-    """Whether the region counted them after returning. Otherwise they are a lower bound from its last report."""
+    """Whether the region counted these writes after it recovered.
+
+    If not, the figures are a lower bound from the region's last report.
+    """
 
 
 @frozen
@@ -77,7 +80,7 @@ class Partition(StrEnum):
     SINGLE_LINK = "single-link"
     """Some links are cut, but every region is reached through others."""
     ISOLATED_MINORITY = "isolated-minority"
-    """Fewer than half of the regions are out of reach: this side can decide."""
+    """Fewer than half of the regions are unreachable, so this side has a majority."""
     SPLIT = "split"
     ISOLATED_MAJORITY = "isolated-majority"
     """More than half are out of reach."""

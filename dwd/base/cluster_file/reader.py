@@ -50,11 +50,11 @@ class ClusterFiles:
                 self._add_section(section, entries, Path(source).parent)
 
     def pack(self) -> dict[str, Any]:
-        """Returns the field of a request that holds the entries, secrets included. Raises InvalidArgument."""
+        """Encodes all entries, including secrets, as the content field of an admin request. Raises InvalidArgument."""
         return pack_content(json.dumps(self.sections, separators=(",", ":")))
 
     def locate(self, path: Sequence[str]) -> str:
-        """Returns FILE:LINE of the innermost part of the path that the files have."""
+        """Returns the FILE:LINE of a key path. If the key is absent, returns that of its nearest ancestor."""
         known = tuple(path)
         while known not in self.places:
             known = known[:-1]
@@ -128,7 +128,7 @@ def read_files(sources: Iterable[user_files.Source]) -> ClusterFiles:
 
 
 def read_source(source: user_files.Source) -> tuple[str, str]:
-    """Returns the name for messages, and the text. Raises InvalidArgument."""
+    """Reads a file or standard input. Returns its display name and its text. Raises InvalidArgument."""
     name = "<stdin>" if source == user_files.STANDARD_INPUT else str(source)
     try:
         return name, user_files.read_text(source, bytes_max=4 * CONTENT_BYTES_MAX)

@@ -11,13 +11,19 @@ from dwd.base.units import MIB, format_bytes
 
 CONTENT_BYTES_MAX = 32 * MIB
 PAYLOAD_BYTES_MAX = MESSAGE_BYTES_MAX - MIB
-"""The rest of a message is for notes."""
+"""The maximum size of the configuration in a message. The remaining space is reserved for notes."""
 DELIMITERS_MAX = 3_000_000
-"""Bounds the memory of the parsed JSON, in which a short value takes many times its length."""
+"""The maximum number of commas and opening brackets in the JSON.
+
+This bounds memory use, because a short value takes many times its length once it is parsed.
+"""
 
 
 def pack_content(text: str) -> dict[str, Any]:
-    """Returns the field of a request or an export that holds the text. Raises InvalidArgument."""
+    """Returns the text as the `content` field of a request or export, or as `compressed_content` if it is large.
+
+    Raises InvalidArgument if the text exceeds the size limits.
+    """
     content = _check_size(text.encode())
     if len(content) <= PAYLOAD_BYTES_MAX:
         return {"content": text}
@@ -27,7 +33,7 @@ def pack_content(text: str) -> dict[str, Any]:
 
 
 def unpack_content(text: str, compressed: bytes) -> bytes:
-    """Takes both fields of a message, and returns its JSON. Raises InvalidArgument."""
+    """Returns the JSON from a message's `content` or `compressed_content` field. Raises InvalidArgument."""
     if not compressed:
         return text.encode()
     inflater = zlib.decompressobj()

@@ -78,7 +78,7 @@ class _Builder:
     def build(self, event: Any, path: KeyPath) -> Any:
         self.lines.setdefault(path, event.start_mark.line + 1)
         if isinstance(event, yaml.AliasEvent):
-            return self._expand(event)
+            return self._expand_alias(event)
         if len(path) > DEPTH_MAX:
             raise self._build_error(event, "the value is nested too deeply", f"use at most {DEPTH_MAX} levels")
         if event.tag not in {None, "tag:yaml.org,2002:str"}:
@@ -126,7 +126,7 @@ class _Builder:
                 inherited = base | inherited
         return inherited | mapping
 
-    def _expand(self, alias: Any) -> Any:
+    def _expand_alias(self, alias: Any) -> Any:
         if alias.anchor not in self._anchors:
             raise self._build_error(alias, "the alias has no anchor", "put a value that begins with * in quotes")
         text = json.dumps(self._anchors[alias.anchor])

@@ -22,7 +22,7 @@ from dwd.base.ids import RegionId, Stamp, stamp_ms
 REGION_BITS = 8
 REGION_ID_MAX = (1 << REGION_BITS) - 1
 SKEW_MS_MAX = 500
-"""How far a dot of another region may be ahead of the clock here."""
+"""How far another region's write timestamp (dot) may be ahead of the local clock."""
 
 Vector = tuple[Stamp, ...]
 
@@ -38,7 +38,10 @@ def lowest_dot(region: RegionId) -> Stamp:
 
 
 def next_dot(newest: int, now: Stamp, region: RegionId) -> Stamp:
-    """Returns the dot of a write at `now`. `newest` is the highest dot that was made or merged here."""
+    """Returns the unique timestamp (dot) for a write at `now`.
+
+    `newest` is the highest dot that was created or merged locally.
+    """
     return dot_at(max(newest, now) + (1 << REGION_BITS), region)
 
 
@@ -48,7 +51,7 @@ def region_of(dot: int) -> RegionId:
 
 
 def vector_of(dots: Iterable[Stamp]) -> Vector:
-    """Returns the least vector that covers all these dots."""
+    """Builds a version vector from write timestamps (dots), keeping the newest of each region."""
     newest = {region_of(dot): dot for dot in sorted(dots)}
     return tuple(newest[region] for region in sorted(newest))
 

@@ -28,7 +28,7 @@ def leaf_of(key: bytes) -> int:
 
 
 def digest_of(key: bytes, slot: int, register: Register, etag: str) -> int:
-    """Returns what one version adds to its leaf, below MODULUS."""
+    """Returns the digest that one object version adds to its Merkle leaf. It is below MODULUS."""
     if register.deleted:
         return 0
     encoded = json.dumps([slot, register.dot, register.notes.seen, etag]).encode()

@@ -24,16 +24,19 @@ class Ruling:
     """Links a conflict resolution to the client writes behind it (`dwd.base.crdt.resolutions`)."""
 
     winner: Stamp
-    """The write that had won by its dot."""
+    """The timestamp of the client write that won the conflict under last-writer-wins."""
     seen: Vector
-    """What that write had seen."""
+    """The version vector of the winning write."""
     origin: Stamp
     """The write whose content the resolution represents."""
 
 
 @frozen
 class Replacement:
-    """The write that keeps the contents of a closed conflict record. Its key is the record's, followed by `suffix`."""
+    """Identifies the write that preserves a losing version's content after its conflict record is closed.
+
+    That write's key is the record's key followed by `suffix`.
+    """
 
     suffix: str
     dot: Stamp
@@ -45,18 +48,21 @@ class Register:
 
     dot: Stamp
     vector: Vector = ()
-    """The writes and edits that it replaced, directly or not."""
+    """The version vector of the writes and edits that this write replaced, directly or indirectly."""
     deleted: bool = False
     notes: Notes = UNEDITED
     lost_to: Stamp = NO_DOT
     """In a conflict record, the first write of a client that displaced this one."""
     ruling: Ruling | None = None
     replacement: Replacement | None = None
-    """In the tombstone of a conflict record, the write that a region needs before it drops the record."""
+    """Set in a conflict record's tombstone. A region must have this write before it drops the record."""
 
     @property
     def client_dot(self) -> Stamp:
-        """The dot of the client write: this register's own, or for a resolution that of the winner it replaced."""
+        """The timestamp of the client write behind this register.
+
+        For a conflict resolution, that is the winning write which the resolution replaced.
+        """
         return self.dot if self.ruling is None else self.ruling.winner
 
     @property
@@ -66,9 +72,9 @@ class Register:
 
     @property
     def is_unvoted(self) -> bool:
-        """Whether this conflict record lost to no write.
+        """Whether this conflict record exists because its write lacked a quorum, and not because another write won.
 
-        A region running on outdated disks accepted it into a strong bucket without a quorum vote.
+        A region running on outdated disks accepted the write into a strong bucket without a quorum vote.
         """
         return self.lost_to == lowest_dot(region_of(self.dot))
 

@@ -16,13 +16,19 @@ from dwd.base.crdt.register import Register, Ruling, overwrite
 from dwd.base.ids import RegionId, Stamp
 
 _DELETIONS = RegionId(0)
-"""The entry of a vector that holds the time of the newest deleted write. Earlier releases pass it on like any other."""
+"""The reserved region ID whose vector entry holds the time of the newest deleted write.
+
+Earlier releases pass this entry on like any other.
+"""
 
 
 def build_resolution(
     current: Register, dot: Stamp, *, restored: Register | None = None, deleted: bool = False
 ) -> Register:
-    """Returns a resolution that replaces `current`. It counts as the write `restored`, or else as the winner."""
+    """Builds the write with which a conflict strategy replaces `current`.
+
+    The result represents the content of `restored` if that is given, and otherwise that of the winning write.
+    """
     origin, resolution = (
         current.client_dot if restored is None else origin_of(restored),
         overwrite(current, dot, deleted=deleted),
@@ -33,7 +39,10 @@ def build_resolution(
 
 
 def expire(current: Register, dot: Stamp) -> Register:
-    """Returns a tombstone that has seen `current` as a client's would, but loses against every younger write."""
+    """Returns a tombstone that expires `current`.
+
+    Like a client's deletion, it records `current` as seen. But it loses to every write that is newer than `current`.
+    """
     tombstone = overwrite(current, dot, deleted=True)
     return replace(tombstone, ruling=Ruling(winner=current.client_dot, seen=tombstone.vector, origin=dot))
 
@@ -44,12 +53,15 @@ def mark_for_deletion(current: Register) -> Register:
 
 
 def follows_deletion(register: Register, dot: Stamp) -> bool:
-    """Returns whether the key was deleted on the way from the write `dot` to the register."""
+    """Returns whether the key was deleted between the write `dot` and the write in this register."""
     return has_seen(register, dot) and has_seen(register, dot_at(dot, _DELETIONS))
 
 
 def build_deletion_trace(deletion: Register, winner: Register) -> Register | None:
-    """Returns the tombstone to keep for a losing deletion, or None if the winner had seen all that the deletion had."""
+    """Returns the tombstone that records a deletion which lost a conflict.
+
+    Returns None if the winner had already seen every write that the deletion had seen.
+    """
     seen = _get_ruling(deletion).seen
     if all(has_seen(winner, dot) for dot in seen):
         return None
@@ -57,7 +69,7 @@ def build_deletion_trace(deletion: Register, winner: Register) -> Register | Non
 
 
 def has_seen(register: Register, dot: Stamp) -> bool:
-    """Returns whether the client behind the register had seen the write."""
+    """Returns whether the client write behind this register was made with knowledge of the write `dot`."""
     return covers(_get_ruling(register).seen, dot)
 
 
@@ -83,7 +95,7 @@ def origin_of(register: Register) -> Stamp:
 
 
 def is_overtaken(loser: Register, current: Register) -> bool:
-    """Returns whether a client wrote or deleted the key after it had seen a side of the conflict."""
+    """Returns whether a client wrote or deleted the key after seeing either of the conflicting writes."""
     return any(has_seen(current, dot) for dot in (loser.lost_to, loser.client_dot, origin_of(loser)))
 
 

@@ -53,7 +53,10 @@ _seconds = histogram(
 
 
 class Guard(grpc.aio.ServerInterceptor):
-    """Wraps each method's handler once; per call it costs a look-up, a check and two additions."""
+    """The interceptor that authenticates, authorizes and counts each call.
+
+    It wraps each method's handler once. A call then costs only a lookup, a check and two additions.
+    """
 
     def __init__(
         self,
@@ -94,7 +97,10 @@ class Guard(grpc.aio.ServerInterceptor):
         return handler
 
     def _make_rejecting_handler(self, method: str, peer: Peer | None, error: DwError) -> Handler:
-        """Returns a handler that rejects the call unread. For a unary handler, gRPC would first buffer the message."""
+        """Returns a handler that rejects the call without reading its request.
+
+        It is a streaming handler, because gRPC would buffer the whole request before calling a unary one.
+        """
 
         async def refuse(_requests: Any, context: Context) -> None:
             refusal = error if self.door is None else await self.door.refuse(method, context, peer, error)
@@ -144,7 +150,7 @@ class Guard(grpc.aio.ServerInterceptor):
                 )
 
     def _wrap_unary(self, method: str, behaviour: Behaviour) -> Behaviour:
-        async def answer(request: Any, context: Context) -> Any:
+        async def handle_call(request: Any, context: Context) -> Any:
             started = self._clock.monotonic()
             status = "OK"
             try:
@@ -164,10 +170,10 @@ class Guard(grpc.aio.ServerInterceptor):
                 _calls.add(1, method=method, status=status)
                 _seconds.record(self._clock.monotonic() - started, method=method)
 
-        return answer
+        return handle_call
 
     def _wrap_stream(self, method: str, behaviour: Behaviour) -> Behaviour:
-        async def answer(request: Any, context: Context) -> Any:
+        async def handle_call(request: Any, context: Context) -> Any:
             status = "OK"
             stream: LiveCall | None = None
             try:
@@ -197,7 +203,7 @@ class Guard(grpc.aio.ServerInterceptor):
             finally:
                 _calls.add(1, method=method, status=status)
 
-        return answer
+        return handle_call
 
     async def _admit(self, method: str, context: Context, request: Any) -> Peer:
         """Authenticates, authorizes and counts a call, or raises DwError. On success, call `LiveCalls.leave` later."""
@@ -208,14 +214,14 @@ class Guard(grpc.aio.ServerInterceptor):
             else:
                 peer = self._bearers.identify(_get_authorization(context.invocation_metadata()))
                 self._bearers.keep_rate(peer)
-            self._enter(peer, method)
+            self._authorize_and_count(peer, method)
         except DwError as error:
             if self.door is None:
                 raise
             raise await self.door.refuse(method, context, peer, error, request) from None
         return peer
 
-    def _enter(self, peer: Peer, method: str) -> None:
+    def _authorize_and_count(self, peer: Peer, method: str) -> None:
         now = self._clock.unix_ms()
         if self._own_expires_unix_ms() <= now:
             raise build_own_expiry_error()

@@ -56,7 +56,7 @@ _WIDE_AREA: tuple[tuple[str, int | str], ...] = (
     ("grpc.min_reconnect_backoff_ms", 5_000),
     ("grpc.max_reconnect_backoff_ms", 1_000),
 )
-"""For links that may be slow."""
+"""The options that override the defaults on links that may be slow."""
 
 
 def server_options(*, streams_per_connection: int, connections_max: int, wide_area: bool = False) -> Options:

@@ -117,7 +117,7 @@ class RpcServer:
             raise diagnose_listen_failure(self._address) from error
         await self._server.start()
         self._unwatch = _open.watch(lambda: self._live.total)
-        self._sweep_later()
+        self._schedule_sweep()
         return port
 
     async def stop(self, grace_seconds: float = STOP_GRACE_SECONDS) -> None:
@@ -141,7 +141,10 @@ class RpcServer:
         return self._live.end_streams(error, lambda peer: peer.kind is PeerKind.NODE and peer.node_id == node_id)
 
     def close_unreachable(self, node_id: NodeId) -> int:
-        """Ends and counts the streams of a silent node, which would hold their memory until a ping times out."""
+        """Ends the streams of an unreachable node, and returns their number.
+
+        Otherwise the streams would hold their memory until a ping times out.
+        """
         error = Unavailable("rpc.unreachable", "the called node cannot reach this node")
         return self._live.end_streams(error, lambda peer: peer.kind is PeerKind.NODE and peer.node_id == node_id)
 
@@ -172,22 +175,25 @@ class RpcServer:
     def _credentials(self) -> grpc.ServerCredentials:
         return grpc.dynamic_ssl_server_credentials(
             _build_tls_config(self._credential),
-            self._take_pending,  # type: ignore[arg-type]  # None is allowed, the stubs forget it
+            self._pop_new_config,  # type: ignore[arg-type]  # None is allowed, the stubs forget it
             require_client_authentication=self._mutual,
         )
 
-    def _take_pending(self) -> grpc.ServerCertificateConfiguration | None:
-        """Called by gRPC before each handshake, on a thread of its own; None keeps the present certificate."""
+    def _pop_new_config(self) -> grpc.ServerCertificateConfiguration | None:
+        """Returns the renewed certificate once, or None to keep the current one.
+
+        gRPC calls this on its own thread before each handshake.
+        """
         pending, self._pending = self._pending, None
         return pending
 
-    def _sweep_later(self) -> None:
+    def _schedule_sweep(self) -> None:
         self._sweep = asyncio.get_running_loop().call_later(SWEEP_SECONDS, self._sweep_now)
 
     def _sweep_now(self) -> None:
         _ = self.end_expired()
         _ = self.close_denied()
-        self._sweep_later()
+        self._schedule_sweep()
 
     def end_expired(self) -> int:
         """Ends streams whose certificate has expired at either end, and counts them. It runs every SWEEP_SECONDS."""

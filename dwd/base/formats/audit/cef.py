@@ -12,7 +12,7 @@ from dwd.base.version import VERSION
 
 _SEVERITIES = {Outcome.OK: 1, Outcome.BEGUN: 1, Outcome.FAILED: 4, Outcome.REFUSED: 6}
 _CONTROLS = dict.fromkeys((*range(32), 0x7F, 0x85, 0x2028, 0x2029), "\ufffd")
-"""The format has no escape for these, and some readers take them for the end of a line."""
+"""Replaces control characters. CEF cannot escape them, and some readers treat them as line breaks."""
 _IN_HEADER = _CONTROLS | str.maketrans({"\\": "\\\\", "|": "\\|"})
 _IN_VALUE = _CONTROLS | str.maketrans({"\\": "\\\\", "=": "\\=", "\n": "\\n", "\r": "\\r"})
 

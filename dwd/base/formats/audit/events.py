@@ -24,7 +24,10 @@ from dwd.base.frozen import fast_dataclass
 CRASH_ACTION = "audit:ActsMayBeLost"
 VERSION = 1
 TEXT_BYTES_MAX = 24_576
-"""A longer text is cut, and ends with the SHA-256 of the whole. The largest bucket policy fits."""
+"""The size limit of a text field, which fits the largest bucket policy.
+
+A longer text is truncated, and ends with the SHA-256 of the full text.
+"""
 
 
 class Kind(StrEnum):

@@ -38,7 +38,7 @@ class Tree:
 
 
 def siblings(index: int, size: int) -> list[range]:
-    """Returns the leaves below each hash in the inclusion path of a leaf, from the leaf upwards."""
+    """Returns the range of leaves that each hash in a leaf's inclusion proof covers, from the leaf upwards."""
     start, end, ranges = 0, size, []
     while end - start > 1:
         split = start + (1 << (end - start - 1).bit_length() - 1)

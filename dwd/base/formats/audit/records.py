@@ -42,7 +42,7 @@ class Record:
 
     @property
     def act(self) -> AuditEvent:
-        """Decodes the body at its first use. Raises Corrupt."""
+        """The audit event, which is decoded from `body` on first use. Raises Corrupt."""
         if (act := self._act) is None:
             object.__setattr__(self, "_act", act := decode_event(self.body))
         return act

@@ -16,7 +16,10 @@ from dwd.base.ids import ClusterId, Stamp
 from dwd.base.signatures import is_signed
 
 ROOT_RECORDS_MAX = 1 << 18
-"""Bounds the size of a proof or an archived segment. A busy hour therefore has several roots."""
+"""The maximum number of records under one signed root, so a busy hour has several roots.
+
+This bounds the size of a proof or an archived segment.
+"""
 
 ROOT_PREFIX = b"dwd audit root 1\n"
 _NUMBERS = struct.Struct(">QQQQ")

@@ -59,7 +59,10 @@ class _Outgoing(Generic[Message]):
         _ = self._call.cancel()
 
     async def _await_connected(self, step: Awaitable[object], seconds: float | None) -> None:
-        """Awaits a step that needs the connection. gRPC does not wake it when the channel closes in its handshake."""
+        """Awaits an operation that needs the connection, and raises Unavailable if the call is canceled or times out.
+
+        gRPC itself does not wake such an operation if the channel closes during its handshake.
+        """
         limit = asyncio.timeout(seconds)
 
         def expire_if_canceled(_: object) -> None:

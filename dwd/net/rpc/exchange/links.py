@@ -19,7 +19,10 @@ LOOK_SECONDS = 0.25
 SILENT_LOOKS = 3
 """A node with pending requests is suspected after this many silent polls, which is half a second."""
 FIRST_LOOKS = 9
-"""The first stream gets two seconds to open. A node opens many at once, and testing their routes would slow them."""
+"""The number of silent polls allowed for the first stream to a node, which gives it two seconds to open.
+
+A node opens many streams at once, and probing their routes would slow them down.
+"""
 
 AskerT = TypeVar("AskerT", bound=RpcClient[Any, Any, Any, Any])
 

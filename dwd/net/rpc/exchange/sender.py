@@ -31,11 +31,11 @@ class SenderLimits:
     queued_max: int = 4_096
     queued_bytes_max: int = 16 * MIB
     bundle_bytes: int = 4 * MIB
-    """A message is closed once it holds this much."""
+    """The size at which no more items are added to a message."""
     stall_seconds: float = 5.0
     """A peer that reads nothing for this long is treated as gone."""
     finish_seconds: float = 0.2
-    """How long closing a stream may delay its successor on another route."""
+    """After a route change, how long to wait for the old stream to close before opening the new one."""
 
 
 class OneWaySender(Generic[P, Message]):
@@ -94,28 +94,28 @@ class OneWaySender(Generic[P, Message]):
             try:
                 self._carrier = await self._connect()
                 failures = 0
-                if await self._pump(self._carrier, tasks):
+                if await self._send_until_ended(self._carrier, tasks):
                     continue
                 reason = self._end_reason or Unavailable("exchange.lost", "lost the connection to the node")
             except DwError as error:
                 reason = self._end_reason or error
-            self._drop(reason)
+            self._drop_queued(reason)
             await asyncio.sleep(BACKOFF_SECONDS[min(failures, len(BACKOFF_SECONDS) - 1)])
             failures += 1
 
-    async def _pump(self, carrier: Opened[Message], tasks: Tasks) -> bool:
+    async def _send_until_ended(self, carrier: Opened[Message], tasks: Tasks) -> bool:
         """Sends until the stream ends, and returns whether it ended because the route changed. In that case all sent
         items have arrived, and the queued ones go to the next stream.
         """
-        watch = StallWatch(self._limits.stall_seconds, lambda reason: self._end(carrier, reason))
-        reading = tasks.spawn(self._read(carrier), name="read")
+        watch = StallWatch(self._limits.stall_seconds, lambda reason: self._abort_carrier(carrier, reason))
+        reading = tasks.spawn(self._wait_for_end(carrier), name="read")
         try:
             while self._end_reason is None:
                 if not self._outbox.entries and not self._send_forced:
                     self._wake.clear()
                     await self._wake.wait()
                 elif self._moved():
-                    await self._finish(carrier, reading)
+                    await self._close_gracefully(carrier, reading)
                     return True
                 else:
                     await watch.write(carrier, self._pop_bundle())
@@ -127,7 +127,7 @@ class OneWaySender(Generic[P, Message]):
             reading.cancel()
             carrier.cut()
 
-    async def _read(self, carrier: Opened[Message]) -> None:
+    async def _wait_for_end(self, carrier: Opened[Message]) -> None:
         """Waits for the stream to end. The peer sends nothing."""
         reason: DwError = Unavailable("exchange.lost", "the node closed the stream")
         try:
@@ -136,16 +136,16 @@ class OneWaySender(Generic[P, Message]):
         except DwError as error:
             reason = error
         finally:
-            self._end(carrier, reason)
+            self._abort_carrier(carrier, reason)
 
-    def _end(self, carrier: Opened[Message], reason: DwError) -> None:
+    def _abort_carrier(self, carrier: Opened[Message], reason: DwError) -> None:
         """Aborts the carrier, and records the reason unless a newer carrier has replaced it."""
         carrier.cut()
         if carrier is self._carrier and self._end_reason is None:
             self._end_reason = reason
             self._wake.set()
 
-    async def _finish(self, carrier: Opened[Message], reading: asyncio.Task[None]) -> None:
+    async def _close_gracefully(self, carrier: Opened[Message], reading: asyncio.Task[None]) -> None:
         """Waits briefly for the peer to read everything. The caller sends again what is lost."""
         with contextlib.suppress(DwError, TimeoutError):
             async with asyncio.timeout(self._limits.finish_seconds):
@@ -162,7 +162,7 @@ class OneWaySender(Generic[P, Message]):
             items.append(outbox.pop(queue))
         return self._join(items)
 
-    def _drop(self, reason: DwError) -> None:
+    def _drop_queued(self, reason: DwError) -> None:
         dropped = self._outbox.clear()
         self._wake.clear()
         self._broken(reason, dropped)

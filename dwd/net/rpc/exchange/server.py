@@ -129,7 +129,7 @@ class ServerStream(Generic[R, A, Message]):
             while (message := await self._carrier.read()) is not None:
                 for call in core.received(self._decode_requests(message)):
                     self.fail(call, self._rules.too_many())
-                await self._start()
+                await self._start_requests()
             core.finish()
             reason = None
         except DwError as error:
@@ -142,8 +142,8 @@ class ServerStream(Generic[R, A, Message]):
         reserve = self._rules.answer_bytes
         return [(number, request, size, reserve(request)) for number, request, size in self._codec.split(message)]
 
-    async def _start(self) -> None:
-        """Starts the requests that fit the window, until more may be read."""
+    async def _start_requests(self) -> None:
+        """Starts waiting requests as the flow control window allows. Returns once the next message may be read."""
         core = self._core
         while True:
             calls = core.start()

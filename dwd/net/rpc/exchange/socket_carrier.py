@@ -28,7 +28,7 @@ UNSENT_BYTES_MAX = 512 * KIB
 UNREAD_BYTES_MAX = 256 * KIB
 """Reading from the socket pauses while this much is unread."""
 JOINED_BYTES_MAX = 8 * KIB
-"""Each piece costs a TLS record at both ends, so neighbors are joined up to this size."""
+"""Adjacent buffers are joined up to this size, because each buffer costs a TLS record at both ends."""
 
 _LENGTH = struct.Struct(">I")
 _END = 0xFFFFFFFF
@@ -81,7 +81,7 @@ class SocketCarrier(asyncio.BufferedProtocol):
         self._finished = True
 
     def cut(self) -> None:
-        self._break(Unavailable("exchange.cut", "the connection was aborted"))
+        self._abort(Unavailable("exchange.cut", "the connection was aborted"))
 
     async def _send(self, pieces: Pieces) -> None:
         await self._writable.wait()
@@ -94,7 +94,7 @@ class SocketCarrier(asyncio.BufferedProtocol):
         self.transport.set_write_buffer_limits(high=UNSENT_BYTES_MAX)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._break(Unavailable("exchange.lost", f"the connection was lost: {exc or 'the peer closed it'}"))
+        self._abort(Unavailable("exchange.lost", f"the connection was lost: {exc or 'the peer closed it'}"))
 
     def pause_writing(self) -> None:
         if self._broken is None:
@@ -111,12 +111,12 @@ class SocketCarrier(asyncio.BufferedProtocol):
             return
         self._filled += nbytes
         if self._filling is self._intake:
-            self._split()
+            self._split_frames()
         elif self._filled == len(self._filling):
             self._deliver(self._message)
             self._filling, self._message, self._filled = self._intake, self._intake, 0
 
-    def _split(self) -> None:
+    def _split_frames(self) -> None:
         """Delivers the complete frames in the receive buffer, and prepares for the rest of a partial one."""
         rest = self._intake[: self._filled]
         while len(rest) >= _LENGTH.size:
@@ -124,7 +124,7 @@ class SocketCarrier(asyncio.BufferedProtocol):
             rest = rest[_LENGTH.size :]
             if self._peer_finished or MESSAGE_BYTES_MAX < length < _END:
                 self._filled = 0
-                self._break(
+                self._abort(
                     Corrupt(
                         "exchange.bad_frame", "the peer sent an oversized message, or a message after its final one"
                     )
@@ -154,7 +154,7 @@ class SocketCarrier(asyncio.BufferedProtocol):
         if self._arrival is not None and not self._arrival.done():
             self._arrival.set_result(None)
 
-    def _break(self, reason: DwError) -> None:
+    def _abort(self, reason: DwError) -> None:
         if self._broken is None:
             self._broken = reason
             self.transport.abort()

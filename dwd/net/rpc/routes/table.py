@@ -38,7 +38,10 @@ PADDING = bytes(20 * KIB)
 """The payload of a probe, which is larger than two jumbo frames."""
 TEST_SECONDS = 2.0
 HEAD_START_SECONDS = 0.25
-"""The current route's head start over alternatives, and its minimum grace period after one of them works."""
+"""How long the current route is probed alone before alternatives are tried.
+
+Once an alternative works, the current route also gets at least this long to succeed.
+"""
 LOOK_SECONDS = 0.05
 """How often a search checks whether an intermediary's own route has changed."""
 INTERMEDIARIES_AT_ONCE = 3
@@ -47,9 +50,9 @@ LOSSY_TESTS = 3
 PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 1.0, 16.0
 """The pause between tests of an unresponsive node. It doubles while no route is found."""
 OVERLOADED_SECONDS = 30.0
-"""While either end is overloaded, the open connection is tried for this long first. Handshakes would starve it.
+"""How long the open connection is probed, before any new one, while either node is overloaded.
 
-On a broken link, its pings fail much sooner.
+New handshakes would starve the open connection. If the link is really broken, its pings fail much sooner.
 """
 RETURN_SECONDS, RETURN_TESTS = 2.0, 3
 """The interval for testing the direct route during a detour, and the consecutive successes needed to return."""
@@ -145,7 +148,7 @@ class Routes:
         """Tests the route to a node now, and changes it if need be. Returns None if none works. Raises NotFound."""
         _ = self._direct.address(node)
         peer = self._ensure_watched(node)
-        await self._test(node, peer, suspected=False)
+        await self._update_route(node, peer, suspected=False)
         return None if peer.failures else peer.route
 
     async def close(self) -> None:
@@ -160,10 +163,10 @@ class Routes:
         peer = self._peers.get(node) or self._peers.setdefault(node, _Peer())
         if peer.task is None or peer.task.done():
             with suppress(Unavailable):  # this node is stopping
-                peer.task = self._tasks.spawn(self._watch(node, peer), name=hex_id(node))
+                peer.task = self._tasks.spawn(self._monitor_peer(node, peer), name=hex_id(node))
         return peer
 
-    async def _watch(self, node: NodeId, peer: _Peer) -> None:
+    async def _monitor_peer(self, node: NodeId, peer: _Peer) -> None:
         while self.channels.find_address(node) is not None:
             peer.woken.clear()
             pause = backoff.exponential(peer.failures, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX)
@@ -175,7 +178,7 @@ class Routes:
                 if self.is_overloaded(node) and await self._still_answers(node, ChannelKind.URGENT, OVERLOADED_SECONDS):
                     peer.failures, peer.tested_at = 0, self._clock.monotonic()
                 else:
-                    await self._test(node, peer, suspected=probes_reverse)
+                    await self._update_route(node, peer, suspected=probes_reverse)
                 peer.is_suspected = peer.is_urgent
                 continue
             with suppress(TimeoutError):
@@ -197,7 +200,7 @@ class Routes:
         finally:
             await tunnel.close()
 
-    async def _test(self, node: NodeId, peer: _Peer, *, suspected: bool) -> None:
+    async def _update_route(self, node: NodeId, peer: _Peer, *, suspected: bool) -> None:
         async with peer.testing:
             route = await self._find_route(node, peer, suspected=suspected)
             if route is not None and node in self._hops_of(route):
@@ -285,7 +288,7 @@ class Routes:
         return True
 
     async def _still_answers(self, node: NodeId, lane: ChannelKind, seconds: float) -> bool:
-        """Tests the connection that is in use."""
+        """Returns whether the node answers a probe on the existing connection."""
         try:
             await _echo(self.channels.to(node, lane), seconds)
         except DwError:

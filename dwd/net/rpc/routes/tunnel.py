@@ -26,9 +26,9 @@ from dwd.runtime.tasks import Tasks
 
 READ_BYTES = 256 * KIB
 SMALL_SEGMENT_BYTES = 1_200
-"""With its headers it fits 1,280 bytes, which every IPv6 link passes."""
+"""The TCP segment size for small-packet routes. With headers it fits 1,280 bytes, the minimum MTU of IPv6."""
 CONNECTIONS_MAX = 256
-"""The limit per tunnel. The daemon and each gateway worker use two connections."""
+"""The maximum number of connections per tunnel. The daemon and each gateway worker use two."""
 _CREDENTIALS = struct.Struct("iII")
 """struct ucred: process, user, group."""
 
@@ -106,7 +106,7 @@ class SocketPipe:
 
 
 class CallPipe:
-    """Implements `Pipe`, at either end of a call of Tunnel."""
+    """Adapts either end of a `Tunnel` gRPC call to the `Pipe` interface."""
 
     def __init__(self, call: Carrier[pb.Segment]) -> None:
         self._call = call
@@ -136,7 +136,10 @@ async def open_tcp_pipe(address: str, *, small_packets: bool = False) -> AsyncIt
 
 @asynccontextmanager
 async def open_relayed_pipe(channels: Channels, via: NodeId, node: NodeId) -> AsyncIterator[Pipe]:
-    """Connects to `node` by way of `via`, on a connection of its own: a heartbeat must not wait behind megabytes."""
+    """Connects to `node` through the node `via`.
+
+    Each pipe has its own connection, so that a heartbeat never waits behind bulk data.
+    """
     async with channels.once(channels.address(via), via) as channel:
         call: Any = wire.RoutingStub(channel).Tunnel()
         stream: GrpcStream[pb.Segment] = GrpcStream(call)

@@ -38,7 +38,10 @@ class Waiter(Protocol):
 
 @frozen
 class ClientLimits:
-    """The limits of one stream. Beyond the first two, callers get Busy. Beyond the third, requests wait."""
+    """The limits of one stream.
+
+    Beyond `waiting_max` or `queued_bytes_max`, callers get Busy. Beyond `window_bytes`, requests wait in the queue.
+    """
 
     waiting_max: int = 4_096
     """The most unanswered requests."""
@@ -47,7 +50,7 @@ class ClientLimits:
     window_bytes: int = 64 * MIB
     """The bytes of sent requests, plus those reserved for their responses."""
     bundle_bytes: int = CHUNK_BYTES
-    """A message is closed once it holds this much."""
+    """The size at which no more requests are added to a message."""
     answer_slack_bytes: int | None = None
     """How far a response may exceed `answer_bytes`, for headers and errors. None means no limit."""
 
@@ -68,7 +71,7 @@ class Pending(Generic[Q, T, W]):
     tag: T
     waiter: W
     sent_at: float = NEVER
-    """When it was handed to the carrier; NEVER before that."""
+    """When the request was passed to the transport, or NEVER if it is still queued."""
 
     @property
     def sent(self) -> bool:
@@ -159,15 +162,18 @@ class ClientCore(Generic[Q, T, W]):
         return pending
 
     def take(self, now: float) -> list[tuple[int, Q]]:
-        """Returns the next message's requests and marks them sent. Returns none if the window is full or none wait."""
+        """Dequeues the requests for the next message, and marks them as sent.
+
+        The result is empty if the flow control window is full or no requests are queued.
+        """
         taken: list[tuple[int, Q]] = []
         while self._outbox.entries and not taken:
-            if self._fill(taken, now):
+            if self._fill_batch(taken, now):
                 break
         return taken
 
-    def _fill(self, taken: list[tuple[int, Q]], now: float) -> bool:
-        """Takes the sendable requests of one purpose, and returns whether the window is full."""
+    def _fill_batch(self, taken: list[tuple[int, Q]], now: float) -> bool:
+        """Moves sendable requests of one priority into `taken`. Returns whether the flow control window is full."""
         outbox, limits, waiting = self._outbox, self._limits, self._waiting
         queue = outbox.choose_queue()
         size = 0
@@ -209,11 +215,13 @@ class ClientCore(Generic[Q, T, W]):
 
     def expire(self, now: float) -> list[Pending[Q, T, W]]:
         """Removes the requests whose deadline has passed, and returns those that were not cancelled."""
-        return self._drop(lambda entry: entry.deadline <= now or (entry.sent_at == NEVER and entry.waiter.done()))
+        return self._remove_matching(
+            lambda entry: entry.deadline <= now or (entry.sent_at == NEVER and entry.waiter.done())
+        )
 
     def give_up(self, chosen: Callable[[Pending[Q, T, W]], bool]) -> list[Pending[Q, T, W]]:
         """Removes the requests for which `chosen` is true, and returns them as `expire` does."""
-        return self._drop(lambda pending: not pending.waiter.done() and chosen(pending))
+        return self._remove_matching(lambda pending: not pending.waiter.done() and chosen(pending))
 
     def retire(self) -> None:
         """Notes that no more requests follow. `finished` becomes true after the last response."""
@@ -221,7 +229,10 @@ class ClientCore(Generic[Q, T, W]):
             self._state = State.RETIRED
 
     def break_off(self) -> list[Pending[Q, T, W]]:
-        """Ends the stream, and returns the requests still awaited. The peer may have seen those that are `sent`."""
+        """Marks the stream as broken, and returns the requests whose callers are still waiting.
+
+        The peer may have received any request whose `sent` is true.
+        """
         self._state = State.BROKEN
         unanswered = [pending for pending in self._waiting.values() if not pending.waiter.done()]
         self._waiting.clear()
@@ -230,7 +241,7 @@ class ClientCore(Generic[Q, T, W]):
         self.next_deadline = NEVER
         return unanswered
 
-    def _drop(self, chosen: Callable[[Pending[Q, T, W]], bool]) -> list[Pending[Q, T, W]]:
+    def _remove_matching(self, chosen: Callable[[Pending[Q, T, W]], bool]) -> list[Pending[Q, T, W]]:
         dropped = [pending for pending in self._waiting.values() if chosen(pending)]
         for pending in dropped:
             self._remove_pending(pending)

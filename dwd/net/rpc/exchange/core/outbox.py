@@ -12,7 +12,7 @@ from typing import Generic, TypeVar
 E = TypeVar("E")
 
 PURPOSES = 3
-"""Purposes are numbers from 0, the most urgent, to PURPOSES - 1."""
+"""The number of priorities. They range from 0, the most urgent, to PURPOSES - 1."""
 PASSED_OVER_MAX = 8
 """The number of higher-priority messages that may be sent ahead of a waiting message."""
 

@@ -35,7 +35,7 @@ class ServerLimits:
     """The most requests that are running or waiting to run."""
     window_bytes: int = 64 * MIB
     bundle_bytes: int = CHUNK_BYTES
-    """A message is closed once it holds this much."""
+    """The size at which no more responses are added to a message."""
 
     @property
     def answer_bytes_max(self) -> int:
@@ -101,8 +101,10 @@ class ServerCore(Generic[R, A]):
         return self._state is State.ENDED or not (self._open or self._answers or self._sending is not None)
 
     def received(self, requests: Sequence[tuple[int, R, int, int]]) -> list[Call[R]]:
-        """Accepts one message's requests as (correlation, request, bytes, bytes reserved for the response). Returns
-        those beyond the limit, which the caller must refuse. Raises Corrupt.
+        """Registers the requests of one received message.
+
+        Each is given as (correlation ID, request, size, bytes reserved for the response). Returns the requests that
+        exceed `requests_max`, which the caller must reject. Raises Corrupt if a correlation ID is already in use.
         """
         refused: list[Call[R]] = []
         for correlation, request, size, answer_bytes in requests:
@@ -157,7 +159,7 @@ class ServerCore(Generic[R, A]):
         return taken
 
     def sent(self) -> None:
-        """Releases the window bytes of what `take` returned."""
+        """Records that the responses from `take` were sent, which frees their share of the flow control window."""
         self._held -= self._sending or 0
         self._sending = None
 
