@@ -188,7 +188,7 @@ class Routes:
         del self._peers[node]
 
     async def _restore_direct_route(self, node: NodeId, peer: _Peer, tunnel: Tunnel) -> None:
-        """Tests the direct route for as long as that tunnel is in use, and then closes it."""
+        """Probes the direct route while `tunnel` is in use, switches back once it works, and closes the tunnel."""
         successes = 0
         try:
             while peer.tunnel is tunnel and successes < RETURN_TESTS and self.channels.find_address(node) is not None:
@@ -268,6 +268,7 @@ class Routes:
         return [route for route in (DIRECT, Route(small_packets=True), *chosen) if route != present]
 
     def _path(self, route: Route) -> tuple[Route, ...]:
+        """Returns the route, followed by the current route to each of its intermediaries."""
         return route, *(self._peers[hop].route if hop in self._peers else DIRECT for hop in self._hops_of(route))
 
     def _hops_of(self, route: Route) -> Iterator[NodeId]:
@@ -303,6 +304,7 @@ class Routes:
         return route != DIRECT and await self._still_answers(node, ChannelKind.URGENT, TEST_SECONDS)
 
     def _tunnel(self, node: NodeId, route: Route) -> Tunnel | None:
+        """Opens a tunnel for the route, or returns None for the direct route."""
         if (via := route.via) is not None:
             return Tunnel(lambda: open_relayed_pipe(self.channels, via, node))
         if route.small_packets:
