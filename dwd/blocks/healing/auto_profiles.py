@@ -24,12 +24,18 @@ from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.view import ControlView
 
 CONVERSION_VERSION = 20
-"""Blocks that fit the layout stay as they are before this version, because upgrades wait for repair at every node."""
+"""The first cluster version that converts blocks which still fit the layout.
+
+Earlier versions leave such blocks alone, because an upgrade waits for repair at every node.
+"""
 
 
 @frozen
 class Conversion:
-    """The scheme that a block should have. If the block already has it, only the row's `wanted` field is cleared."""
+    """The redundancy scheme that a block should be converted to.
+
+    If the block already has this scheme, the conversion only clears the `wanted` field of the block's row.
+    """
 
     scheme: Profile
     is_required: bool = True
@@ -85,14 +91,14 @@ class AutoProfiles:
         if scheme.scheme == row.profile:
             wanted_is_unattainable = row.wanted and describe_shortfall(parse_scheme(row.wanted), domains)
             return Conversion(scheme=stored) if wanted_is_unattainable else None
-        if scheme.parity < stored.parity and not self._may_lower(row, scheme):
+        if scheme.parity < stored.parity and not self._may_lower_protection(row, scheme):
             return None  # only an operator lowers protection: a lost or read-only device may come back
         return Conversion(scheme=scheme, is_required=required is not None, is_possible=self._can_write(scheme))
 
     def _is_enabled(self, bucket: str) -> bool:
         return self._get_version() >= CONVERSION_VERSION and AUTO_CONVERT.of(self._view.topology(), bucket=bucket)
 
-    def _may_lower(self, row: StoredBlock, scheme: Profile) -> bool:
+    def _may_lower_protection(self, row: StoredBlock, scheme: Profile) -> bool:
         """Returns whether an operator asked for the lower protection.
 
         Going down to one copy requires a node drain or removal, which needs --force. A device drain is not enough.

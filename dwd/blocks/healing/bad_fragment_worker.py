@@ -58,7 +58,10 @@ class BadFragmentWorker:
         self._grace_ms = int(grace_seconds * 1000)
 
     async def work(self) -> Progress:
-        """Raises Unavailable while a shard does not answer, because that shard might refer to a fragment."""
+        """Reports one page of corrupt fragments to repair, and deletes the fragments that no row refers to.
+
+        Raises Unavailable while a shard does not answer, because that shard might refer to a fragment.
+        """
         findings = self._bad_fragments.peek(PAGE)
         if not findings:
             return Progress.IDLE

@@ -16,7 +16,8 @@ SINGLES_AT_ONCE = 32
 async def update_rows(
     catalogue: BlockCatalogue, group: GroupId, updates: Sequence[UpdateBlock], *, deadline: float
 ) -> list[DwError | None]:
-    """Compare-and-swaps rows, and returns for each the error that `update_block` would raise, or None.
+    """Updates block rows by compare-and-swap. Returns, for each update, None or the error that `update_block` would
+    raise.
 
     One command applies the updates up to the first rejected one. The rest are sent individually to get each error. An
     update that may have been applied is never resent, because the row may since have returned to its old value.

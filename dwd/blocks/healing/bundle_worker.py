@@ -1,4 +1,5 @@
-"""Compacts bundles, the blocks that small objects share, when less than half of their data is live.
+"""Compacts bundles when less than half of their data is live. A bundle is a block that several small objects share, and
+those objects are its members.
 
 An object that changed its storage class gets its own block. A daily pass also rewrites bundles that are 1/8 or more
 dead, which copies at most 7 bytes to free one.
@@ -35,7 +36,7 @@ from dwd.runtime.worker import Progress
 
 STEP_SECONDS = 30.0
 YOUNG_MS = 30_000
-"""A younger bundle is left alone: it may only look empty because its puts have yet to commit."""
+"""A bundle younger than this is not compacted. It may look empty only because its objects are not committed yet."""
 
 _MOVED = metrics.counter(
     "dwd.blocks.members.moved",
@@ -134,7 +135,7 @@ class BundleWorker:
 
 
 class BundleRewriter:
-    """Moves the living members of a bundle into a new block."""
+    """Moves the live objects of a bundle into a new block."""
 
     def __init__(self, *, meta: MetaClient, store: BlockStore, clock: Clock) -> None:
         self._meta, self._store, self._clock = meta, store, clock
@@ -154,9 +155,11 @@ class BundleRewriter:
         leaving: list[Sequence[OwnedMember]] = [(member,) for member in bundle.members if member.storage_class]
         for members in leaving or [bundle.members]:
             keeps_key = bundle.claimed or self._meta.view.group_of(bucket.name, members[0].key) != group
-            await self._move(group, bucket, owner.key if keeps_key else members[0].key, bundle, data, members, until)
+            await self._move_members(
+                group, bucket, owner.key if keeps_key else members[0].key, bundle, data, members, until
+            )
 
-    async def _move(
+    async def _move_members(
         self,
         group: GroupId,
         bucket: BucketRow,
@@ -166,7 +169,10 @@ class BundleRewriter:
         moving: Sequence[OwnedMember],
         until: float,
     ) -> None:
-        """Writes the members into a block owned by `key`. If the commit is in doubt, the orphan sweep cleans up."""
+        """Writes the objects in `moving` into a new block owned by `key`, and commits the move.
+
+        If the commit's outcome is unknown, the new block is kept. The orphan sweep deletes it if no row references it.
+        """
         owner, members = Owner(bucket=bucket.name, key=key), [owned.member for owned in moving]
         live_data = b"".join([cut_member(data, member) for member in members])
         policy = policy_of(bucket, self._meta.view.topology())
@@ -177,7 +183,7 @@ class BundleRewriter:
         except DwError:
             self.unwritable.add(bucket.name)
             raise
-        if new.lacks_target_redundancy and _losses_survived(new) < _losses_survived(source.owned.stored):
+        if new.lacks_target_redundancy and _count_tolerated_losses(new) < _count_tolerated_losses(source.owned.stored):
             self._store.discard((new,))
             self.unwritable.add(bucket.name)
             raise Busy(
@@ -203,5 +209,5 @@ class BundleRewriter:
         return self._clock.monotonic() + STEP_SECONDS
 
 
-def _losses_survived(stored: StoredBlock) -> int:
+def _count_tolerated_losses(stored: StoredBlock) -> int:
     return parse_scheme(stored.profile).losses_survived - len(stored.missing)

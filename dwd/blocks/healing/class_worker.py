@@ -36,7 +36,10 @@ PAGE = 16
 """The number of blocks per step. They are processed serially, unless they move to or from a remote tier."""
 SMALL_BYTES_MAX = 512 * KIB
 SMALL_AT_ONCE_MAX, LARGE_AT_ONCE_MAX = 32, 6
-"""Each size has its own concurrency limit, because small blocks are fast even on a link that a large one saturates."""
+"""Small and large blocks have separate concurrency limits.
+
+Small blocks transfer quickly even on a link that a single large block saturates.
+"""
 
 
 @dataclass(slots=True)
@@ -97,7 +100,7 @@ class ClassWorker:
         if not page.blocks and after == FROM_THE_START:
             self._idle_groups.mark_idle(group, position)
             return False
-        result = await self._handle_all(group, page.blocks)
+        result = await self._convert_blocks(group, page.blocks)
         if result.away or result.failure:
             self._reset_windows()
         if result.failure is not None:
@@ -111,10 +114,13 @@ class ClassWorker:
             raise result.away
         return page.more or result.has_reencoded
 
-    async def _handle_all(self, group: GroupId, blocks: Sequence[OwnedBlock]) -> _PageResult:
-        """Tries every block that the cursor passes, so that a block that always fails cannot starve the others."""
+    async def _convert_blocks(self, group: GroupId, blocks: Sequence[OwnedBlock]) -> _PageResult:
+        """Converts a page of blocks, and advances the shard's cursor.
+
+        Every block that the cursor passes is attempted, so a block that always fails cannot starve the others.
+        """
         result, small, large = _PageResult(), list[OwnedBlock](), list[OwnedBlock]()
-        handle = partial(self._handle, group, result)
+        handle = partial(self._convert_block, group, result)
         await self._meta.freshness.ensure()
         for owned in blocks:
             self._after[group] = owned.stored.block
@@ -128,7 +134,7 @@ class ClassWorker:
         await self._large.run(large, handle)
         return result
 
-    async def _handle(self, group: GroupId, result: _PageResult, owned: OwnedBlock) -> None:
+    async def _convert_block(self, group: GroupId, result: _PageResult, owned: OwnedBlock) -> None:
         try:
             await self._meta.freshness.ensure()  # stale settings could send blocks to the wrong tier
             if (effective := self._find_target_profile(owned)) is None:
@@ -162,7 +168,10 @@ class ClassWorker:
         return None if bucket is None else target_profile(self._store, owned, policy_of(bucket, topology), topology)
 
     async def _reencode(self, group: GroupId, owned: OwnedBlock, scheme: Profile, wanted: str) -> bool:
-        """Returns whether the block was re-encoded. Errors other than Corrupt propagate."""
+        """Re-encodes the block with `scheme`, and returns whether the new block was stored.
+
+        A corrupt block yields False. All other errors propagate.
+        """
         try:
             result = await self._reencoder.reencode(
                 owned,

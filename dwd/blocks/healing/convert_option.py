@@ -13,7 +13,7 @@ from dwd.meta.jobs.kinds import RunningJob
 
 
 def describe(meta: MetaClient, bucket: str, policy: Policy, *, convert: bool) -> tuple[str, ...]:
-    """Returns the plan's warning about the setting, if any."""
+    """Returns a warning for the job's plan if the job will change the bucket's auto-convert setting."""
     if is_auto(policy) and not convert:
         return (f"the bucket's {AUTO_CONVERT.name} is turned off: stored objects gain no protection from new devices",)
     if is_auto(policy) and _is_off(meta, bucket):
@@ -22,20 +22,20 @@ def describe(meta: MetaClient, bucket: str, policy: Policy, *, convert: bool) ->
 
 
 async def turn_off(meta: MetaClient, job: RunningJob) -> None:
-    await _store(meta, job, "off")
+    await _write_setting(meta, job, "off")
 
 
 async def reset(meta: MetaClient, job: RunningJob) -> None:
-    """Undoes `turn_off`."""
+    """Returns the bucket's auto-convert setting to the cluster's value, if the bucket has it turned off."""
     if _is_off(meta, job.arguments["bucket"]):
-        await _store(meta, job, "")
+        await _write_setting(meta, job, "")
 
 
 def _is_off(meta: MetaClient, bucket: str) -> bool:
     return meta.view.topology().setting(AUTO_CONVERT.key(bucket=bucket)) == "off"
 
 
-async def _store(meta: MetaClient, job: RunningJob, value: str) -> None:
+async def _write_setting(meta: MetaClient, job: RunningJob, value: str) -> None:
     edit = SettingEdit(key=AUTO_CONVERT.key(bucket=job.arguments["bucket"]), value=value)
     for command in commands_for(ChangeSettings(edits=(edit,), by="bucket.profile"), meta.version(CONTROL_GROUP)):
         await job.control(command)

@@ -31,7 +31,7 @@ from dwd.runtime.concurrency import run_all
 
 AT_ONCE = 4
 BEGIN_SHARE = 0.1
-"""A conversion may start only within this share of a batch's time. Blocks that miss it are requeued."""
+"""A conversion may start only in this first share of a batch's time. Blocks not started by then are requeued."""
 FINISH_SHARE = 0.75
 """Conversions must finish within this share of a batch's time, which leaves the rest for other repairs."""
 DRAWS_MAX = 256
@@ -66,12 +66,15 @@ class Converter:
     async def convert(
         self, group: GroupId, blocks: Sequence[OwnedBlock], *, deadline: float, urgent: bool
     ) -> dict[BlockId, RepairResult]:
-        """Returns a result for each block that needed conversion, except failed conversions that only save space."""
+        """Converts the blocks that need another scheme, and returns the result of each conversion.
+
+        A failed conversion has no result if its only purpose was to save space.
+        """
         purpose, began = Purpose.URGENT if urgent else Purpose.REPAIR, self._clock.monotonic()
         begin_by, finish_by = (began + share * (deadline - began) for share in (BEGIN_SHARE, FINISH_SHARE))
         results: dict[BlockId, RepairResult] = {}
 
-        async def attempt(owned: OwnedBlock) -> None:
+        async def try_convert(owned: OwnedBlock) -> None:
             block = owned.stored.block
             async with self._semaphores[purpose]:
                 if (conversion := self._plan(owned)) is None:  # the layout may have changed during the wait
@@ -85,7 +88,7 @@ class Converter:
                     if conversion.is_required:
                         results[block] = RepairResult(outcome=Outcome.FAILED, error=error)
 
-        await run_all([attempt(owned) for owned in blocks if self._plan(owned)])
+        await run_all([try_convert(owned) for owned in blocks if self._plan(owned)])
         return results
 
     def _plan(self, owned: OwnedBlock) -> Conversion | None:
@@ -106,7 +109,10 @@ class Converter:
     async def _convert_block(
         self, group: GroupId, owned: OwnedBlock, scheme: Profile, purpose: Purpose, deadline: float
     ) -> RepairResult:
-        """Raises NoSpace, Unavailable, and whatever reading, writing and `Reencoder.swap` raise."""
+        """Re-encodes one block with `scheme`, and replaces its row.
+
+        Raises NoSpace, Unavailable, and whatever reading, writing and `Reencoder.swap` raise.
+        """
         if scheme.scheme == owned.stored.profile:
             return await self._clear_wanted(group, owned.stored, deadline)
         old, owner, layout = owned.stored, Owner(bucket=owned.bucket, key=owned.key), self._topology.layout()

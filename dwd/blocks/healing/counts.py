@@ -1,4 +1,4 @@
-"""The counts from a walk over the catalogue: block health, pending work, and moves from and to each device."""
+"""The counts from a scan of the block rows: block health, pending work, and moves from and to each device."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from dwd.blocks.placement.core.profiles import parse_scheme
 BUCKETS_MAX = 10_000
 """The maximum number of buckets for which loss tolerance is tracked."""
 EXPOSED_MAX = 10_000
-"""The maximum number of exposed blocks whose exposure time is tracked."""
+"""The maximum number of exposed blocks (degraded, and one failure from unreadable) whose exposure time is tracked."""
 
 
 @frozen
@@ -57,8 +57,11 @@ class Amount:
 
 @dataclass(slots=True, kw_only=True)
 class WalkCounts:
-    """The counts of one or more shards. `todo` can be done now; `waiting` counts degraded blocks that cannot be
-    repaired yet. `stranded` is as in `BlockNeeds`. `outgoing` and `incoming` count fragments to move, by device.
+    """The block counts from scanning one or more shards.
+
+    `todo` is the work that can be done now. `waiting` counts degraded blocks that cannot be repaired yet. `stranded`
+    counts healthy blocks that have nowhere to move from a leaving device. `outgoing` and `incoming` count the fragments
+    to move, by device.
     """
 
     blocks: int = 0
@@ -71,10 +74,11 @@ class WalkCounts:
     outgoing: dict[DeviceId, Amount] = field(default_factory=dict)
     incoming: dict[DeviceId, Amount] = field(default_factory=dict)
     exposed: dict[BlockId, int] = field(default_factory=dict)
-    """When each block became exposed, in Unix milliseconds."""
+    """When each degraded block came within one failure of being unreadable, in Unix milliseconds."""
     survives: dict[str, Counter[int]] = field(default_factory=dict)
-    """Block counts by bucket and by how many more devices may be lost. It covers one shard, and only some buckets if
-    there are too many.
+    """For each bucket, the block counts by the number of further device failures that the blocks tolerate.
+
+    The counts cover one shard, and at most BUCKETS_MAX buckets.
     """
     degraded_buckets: set[str] = field(default_factory=set)
     """The buckets in which the walk found degraded blocks, up to BUCKETS_MAX of them."""

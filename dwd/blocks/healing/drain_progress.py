@@ -25,7 +25,7 @@ NOWHERE = 0xFF
 SAMPLE_ROWS = 100_000
 """About this many rows are read for an estimate, over all shards."""
 STRIDE_MAX = 1_021
-"""A larger stride would sample too few partitions."""
+"""The maximum step between sampled partitions. A larger step would sample too few partitions."""
 REPAIR_SAMPLE_ROWS = 5_000
 
 A = TypeVar("A")
@@ -111,7 +111,7 @@ async def _count_handed_off(
     rows_total: int,
     deadline: float,
 ) -> Remaining:
-    """Counts the blocks whose rows record exceptions to their layout."""
+    """Counts the blocks on `devices` among the rows that deviate from their layout, as with handed-off fragments."""
     total, rows_read, after, more = Remaining(), 0, FROM_THE_START, True
     while more:
         page = await meta.read_group(group, RepairPage(after=after, limit=PAGE), deadline=deadline)

@@ -38,12 +38,18 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 WAITING_MAX = 100_000
-"""The most blocks tracked as waiting only for unavailable devices. An untracked block is harmlessly deleted again."""
+"""The maximum number of remembered blocks whose deletion waits only for unavailable devices.
+
+For any further block, the deletion is sent to all its devices again, which is harmless.
+"""
 IDLE_SECONDS_MAX = 60.0
 DELAY_MARGIN_SECONDS = 2.0
 """Allows for clock skew between leaders."""
 LATE_PUT_SECONDS = 5.0
-"""An abandoned put that completes within this time is still deleted without waiting for the orphan sweep."""
+"""The delay before a leftover fragment is deleted a second time.
+
+If an abandoned put completes within this time, its fragment is removed without waiting for the orphan sweep.
+"""
 ROUNDS_REMEMBERED_MAX = 64
 
 _COLLECTED = metrics.counter(
@@ -141,10 +147,10 @@ class GcWorker:
         answer = await self._catalogue.gc_page(
             group, before=before, after=self._after[group], limit=self._options.page, deadline=deadline
         )
-        if not answer.rows and self._after[group] == FROM_THE_START and self._is_old(group, now):
+        if not answer.rows and self._after[group] == FROM_THE_START and self._is_past_deletion_delay(group, now):
             self._idle_groups.mark_idle(group, position)
         self._after[group] = answer.rows[-1].stored.block if answer.more and answer.rows else FROM_THE_START
-        rows = [row for row in answer.rows if not self._is_blocked(group, row)]
+        rows = [row for row in answer.rows if not self._waits_for_failing_device(group, row)]
         pinned = await self._find_pinned(rows)
         new_rows = sum(row.stored.block not in self._waiting for row in rows)
         rows = [row for row in rows if row.stored.block not in pinned]
@@ -152,7 +158,7 @@ class GcWorker:
             await asyncio.sleep(pause)
         local = [row.stored for row in rows if not is_remote_tier(row.stored.profile)]
         remote = [row.stored for row in rows if is_remote_tier(row.stored.profile)]
-        deleted, has_deleted = await self._collect(local)
+        deleted, has_deleted = await self._delete_fragments(local)
         if remote and self._tiers is not None:
             deleted = (*deleted, *await self._tiers.delete(remote))
         if deleted:
@@ -178,8 +184,11 @@ class GcWorker:
             intact, lambda stored: () if is_remote_tier(stored.profile) else self._find_holders(stored) or ()
         )
 
-    def _is_blocked(self, group: GroupId, row: GcRow) -> bool:
-        """Returns whether a processed row still waits for a failing device, but did not fit into `_waiting`."""
+    def _waits_for_failing_device(self, group: GroupId, row: GcRow) -> bool:
+        """Returns whether to skip a row because one of its devices still fails to delete.
+
+        This applies only to rows that an earlier pass processed, and for which `_waiting` had no room.
+        """
         if len(self._waiting) < WAITING_MAX or row.stored.block in self._waiting or row.since >= self._passes[group][0]:
             return False
         now, devices = (
@@ -188,11 +197,11 @@ class GcWorker:
         )
         return any(now < self._failing_until.get(device, now) for device in devices or ())
 
-    def _is_old(self, group: GroupId, now: float) -> bool:
+    def _is_past_deletion_delay(self, group: GroupId, now: float) -> bool:
         """Returns whether the group's last change is so old that all blocks it released are past the deletion delay."""
         return now - self._seen[group][1] > self._options.delay_seconds + DELAY_MARGIN_SECONDS
 
-    async def _collect(self, rows: Sequence[StoredBlock]) -> tuple[tuple[BlockId, ...], bool]:
+    async def _delete_fragments(self, rows: Sequence[StoredBlock]) -> tuple[tuple[BlockId, ...], bool]:
         """Deletes the rows' fragments. Returns the blocks that are gone everywhere, and whether any device did work."""
         work: dict[DeviceId, list[FragmentKey]] = {}
         pending_devices: dict[BlockId, set[DeviceId]] = {}

@@ -71,9 +71,12 @@ class HealQueue:
         self._working: set[BlockId] = set()
         self.parked: dict[BlockId, DeferredRepair] = {}
         self.overflowed: dict[GroupId, set[Urgency]] = {}
-        """The urgencies of each shard's blocks that were refused or displaced."""
+        """For each shard, the urgencies of the blocks that were refused or evicted because the queue was full."""
         self.retries = 0
-        """Counts requests to retry all blocks, so that repairs running at that moment do not miss one."""
+        """Counts the requests to retry all deferred blocks.
+
+        A repair that ran during such a request sees the count change, so its block is retried too.
+        """
         self.moves_held = False
         """While this is set, `take` returns no block that is merely to be moved."""
         self.on_offer = on_offer
@@ -83,7 +86,10 @@ class HealQueue:
         return len(self._items)
 
     def offer(self, item: Item) -> bool:
-        """Queues the block unless it is deferred or in progress. Returns False if more urgent ones fill the queue."""
+        """Queues the block unless its repair is deferred or in progress.
+
+        Returns False if the queue is full and has no less urgent repair to evict.
+        """
         block = item.block
         deferred = self.parked.get(block)
         if block in self._working or (deferred is not None and deferred.again_at > self._clock.monotonic()):

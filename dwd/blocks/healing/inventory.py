@@ -24,7 +24,10 @@ from dwd.meta.core.shard.queries import Holding
 from dwd.runtime.passes import Passes
 
 REST_SECONDS_PER_COUNTER = 0.005
-"""The pause between reads, per counter, so that a shard with many buckets is read less often."""
+"""The pause between two reads of a shard's counters, in seconds per counter read.
+
+A shard with many buckets is therefore read less often.
+"""
 
 Candidate = tuple[str, str, str]
 """A bucket, a scheme that it stores, and the stronger scheme that `auto` chooses."""
@@ -37,7 +40,7 @@ class ShardInventory:
     schemes: Counter[Profile] = field(default_factory=Counter)
     candidates: Counter[Candidate] = field(default_factory=Counter)
     underprotected: Counter[Candidate] = field(default_factory=Counter)
-    """The candidates that are not exempt."""
+    """The block counts of the conversion candidates that no full scan has ruled out."""
     unconverted_buckets: set[str] = field(default_factory=set)
     """Buckets that store single copies, although their profile has redundancy."""
 
@@ -83,7 +86,10 @@ class Inventory:
             self._readings[group] = _Reading(holdings=holdings, position=position, rest_until=rest_until)
 
     async def exempt(self, group: GroupId, candidates: frozenset[Candidate]) -> None:
-        """Records the candidates that a full pass ruled out, so that not even a restart repeats the pass."""
+        """Saves the candidates that a full scan found to need no conversion.
+
+        The scan is then not repeated for these candidates, even after a restart.
+        """
         if candidates == self._exempt[group]:
             return
         self._exempt[group], self._readings[group].revision, name = candidates, -1, f"exempt-{group}"

@@ -100,12 +100,18 @@ class OrphanOptions:
     page: int = 256
     idle_seconds: float = 30.0
     fragments_per_day: int = 500_000
-    """Limits checks, since each costs a seek, so a pass can take days. Unreferenced fragments do not count."""
+    """The maximum number of fragments checked per day, because each check costs a seek.
+
+    A pass can therefore take days. Unreferenced fragments do not count toward the limit.
+    """
 
 
 @frozen
 class _Suspects:
-    """The unreferenced copies among the `span` fragments that follow `after`, and the shard time of that check."""
+    """The fragment copies that a first check found unreferenced, saved for the second check.
+
+    The copies lie among the `span` fragments that follow `after`. `shard_ms` is the shard time of the first check.
+    """
 
     after: FragmentKey
     span: int
@@ -144,13 +150,13 @@ class OrphanWorker:
 
     async def work(self) -> Progress:
         devices = {device.id: device for device in self._local.devices()}
-        return await self._steps.run(devices, lambda device: self._step(devices[device]))
+        return await self._steps.run(devices, lambda device: self._advance_sweep(devices[device]))
 
-    async def _step(self, device: SweptDevice) -> bool:
+    async def _advance_sweep(self, device: SweptDevice) -> bool:
         name = f"orphans-{hex_id(device.id)}"
         if due := await self._passes.read_due_note(name, _Suspects, self._options.grace_seconds):
             note_id, suspects = due
-            await self._check_again(device, suspects)
+            await self._remove_confirmed_orphans(device, suspects)
             await self._passes.remove_note(name, note_id)
             self.noted = max(0, self.noted - len(suspects.copies))
             return True
@@ -184,8 +190,11 @@ class OrphanWorker:
         await self._passes.advance(name, encode_keys([page[-1][0].key]), len(page) - len(unreferenced))
         return True
 
-    async def _check_again(self, device: SweptDevice, suspects: _Suspects) -> None:
-        """Removes the copies now proven to be unreferenced. The next pass records the others again."""
+    async def _remove_confirmed_orphans(self, device: SweptDevice, suspects: _Suspects) -> None:
+        """Checks the suspected copies a second time, and removes the copies that are now proven to be unreferenced.
+
+        Copies that lack proof are recorded as suspects again by the next pass.
+        """
         suspected = dict(zip(decode_keys(memoryview(suspects.keys)), suspects.copies, strict=True))
         page = await self._read_page(device, suspects.after, suspects.span)
         owners = {copy: owner for copy, owner in page if owner is not None and copy.key in suspected}
@@ -206,8 +215,9 @@ class OrphanWorker:
             _log.info("orphans removed", device=hex_id(device.id), count=len(garbage))
 
     async def _read_times(self, owners: Sequence[Owner]) -> list[int]:
-        """Returns the shards' times, or the uptime if the `BlockOwner` was written for release 1.2 and cannot read
-        them.
+        """Returns the current time of the shards that own these keys, in milliseconds.
+
+        A `BlockOwner` written for release 1.2 cannot read shard times. This node's uptime is then used instead.
         """
         has_times = hasattr(self._owner, "read_times")
         times = await self._owner.read_times(owners, deadline=self._new_deadline()) if has_times else None

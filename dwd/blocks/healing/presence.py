@@ -54,6 +54,7 @@ class Presence:
         self._retry_at: dict[DeviceId, float] = {}
 
     def keep(self, groups: Iterable[GroupId]) -> None:
+        """Drops the recorded checks of all shards except `groups`."""
         self._last_checks = {group: self._last_checks.get(group, {}) for group in groups}
 
     def due(self, group: GroupId) -> dict[DeviceId, int]:

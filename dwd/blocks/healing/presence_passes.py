@@ -18,7 +18,10 @@ from dwd.runtime.passes import Passes
 
 
 class PresencePasses:
-    """A pass checks all devices that are up. Devices that came up during a pass are checked again by the next one."""
+    """Tracks each shard's scan (pass) for missing fragments.
+
+    A pass checks all devices that are up. A device that came up during a pass is checked again by the next pass.
+    """
 
     def __init__(self, *, presence: Presence, passes: Passes, topology: Topology, clock: Clock) -> None:
         self._presence, self._passes, self._topology, self._clock = presence, passes, topology, clock

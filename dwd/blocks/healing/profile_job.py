@@ -51,7 +51,7 @@ from dwd.runtime.pacing import TokenBucket
 CALL_SECONDS = 20.0
 BLOCK_SECONDS = 60.0
 SCAN_ROWS = 256
-"""The rows per page. A runner that takes over may rescan this many."""
+"""The number of rows per page. A node that takes over the job may scan this many rows again."""
 AT_ONCE = 2
 """How many blocks are re-encoded at once. Each keeps the block and its fragments in memory."""
 PASSES_MAX = 16
@@ -127,7 +127,7 @@ class ProfileKind:
         return JobPlan(
             steps=(SET, TELL, STORE) if convert else (SET, TELL),
             lines=(
-                f"bucket {row.name}: change from {_describe(row.policy, before)} to {_describe(policy, after)}",
+                f"bucket {row.name}: change from {_describe_policy(row.policy, before)} to {_describe_policy(policy, after)}",
                 *(f"  {reason}" for reason in after.reasons),
                 f"storage overhead: {before.profile.overhead:.2f}x now, {after.profile.overhead:.2f}x afterwards",
                 f"failures tolerated: {now} now, {afterwards} afterwards",
@@ -268,7 +268,7 @@ class ProfileKind:
         )
 
     async def _convert_block(self, job: RunningJob, group: GroupId, owned: OwnedBlock, policy: Policy) -> bool:
-        """Returns whether the block was re-encoded."""
+        """Makes one block match the policy. Returns whether the block was re-encoded."""
         old = owned.stored
         scheme, wanted = target_profile(self._store, owned, policy, self._meta.view.topology())
         if old.profile == scheme.scheme:
@@ -362,7 +362,7 @@ def _format_policy(policy: Policy) -> str:
     return ", ".join(words) + (", with fallback" if policy.allow_fallback else "")
 
 
-def _describe(policy: Policy, choice: Choice) -> str:
+def _describe_policy(policy: Policy, choice: Choice) -> str:
     words = _format_policy(policy)
     return words if choice.profile.scheme == policy.profile else f"{words} ({choice.profile.scheme})"
 

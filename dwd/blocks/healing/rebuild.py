@@ -60,7 +60,7 @@ class _Run:
     purpose: Purpose
     deadline: float
     full: dict[DeviceId, bytes] = field(default_factory=dict)
-    """The encoded NoSpace error of each full device. Nothing more is read for these devices."""
+    """The encoded NoSpace error of each full device. A block whose targets are all full is not read."""
 
 
 class Rebuilder:
@@ -114,7 +114,7 @@ class Rebuilder:
         finally:
             for lease in leases:  # a task that is cancelled before it runs gives nothing back
                 lease.release()
-        await self._verify(begun, deadline)
+        await self._verify_written(begun, deadline)
         return RebuildReport(blocks=tuple(report for _, report in begun))
 
     def _validate_order(self, order: RebuildOrder) -> Layout:
@@ -138,8 +138,12 @@ class Rebuilder:
                 report.refusal = run.full[block.make[0].device]
                 return
             async with self._memory.hold(_estimate_memory(block), deadline=run.deadline, line=run.purpose):
-                contents = await self._copy(run, block, report) or await self._decode(run, block, report)
-                await run_all([self._put(run, block, report, *pair) for pair in zip(block.make, contents, strict=True)])
+                contents = await self._fetch_copies(run, block, report) or await self._reconstruct_fragments(
+                    run, block, report
+                )
+                await run_all(
+                    [self._write_fragment(run, block, report, *pair) for pair in zip(block.make, contents, strict=True)]
+                )
         except InvariantViolation:
             raise
         except DwError as error:
@@ -147,7 +151,7 @@ class Rebuilder:
         finally:
             lease.release()
 
-    async def _copy(self, run: _Run, block: BlockOrder, report: RebuiltBlock) -> list[_FragmentData] | None:
+    async def _fetch_copies(self, run: _Run, block: BlockOrder, report: RebuiltBlock) -> list[_FragmentData] | None:
         """Fetches existing copies of the requested fragments. Returns None if any is unavailable."""
         row = block.owned.stored
         places, length = locations(self._topology, row), parse_scheme(row.profile).fragment_length(row.length)
@@ -178,7 +182,7 @@ class Rebuilder:
             contents.append((fetched.content, fetched.head.pages))
         return contents
 
-    async def _decode(self, run: _Run, block: BlockOrder, report: RebuiltBlock) -> list[_FragmentData]:
+    async def _reconstruct_fragments(self, run: _Run, block: BlockOrder, report: RebuiltBlock) -> list[_FragmentData]:
         """Reads and verifies the whole block, then computes only the requested fragments."""
         row = block.owned.stored
         if report.unread:
@@ -196,7 +200,7 @@ class Rebuilder:
             (data, page_checksums(data)) for data in rebuild(profile, columns, [target.index for target in block.make])
         ]
 
-    async def _put(
+    async def _write_fragment(
         self, run: _Run, block: BlockOrder, report: RebuiltBlock, at: FragmentAt, made: _FragmentData
     ) -> None:
         row, (content, pages) = block.owned.stored, made
@@ -224,7 +228,7 @@ class Rebuilder:
         else:
             report.written += (at,)
 
-    async def _verify(self, begun: Sequence[tuple[BlockOrder, RebuiltBlock]], deadline: float) -> None:
+    async def _verify_written(self, begun: Sequence[tuple[BlockOrder, RebuiltBlock]], deadline: float) -> None:
         """Reads back the written fragments, with one call per device."""
         written: dict[DeviceId, dict[FragmentKey, RebuiltBlock]] = {}
         for block, report in begun:

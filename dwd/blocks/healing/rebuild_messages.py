@@ -20,7 +20,10 @@ class FragmentAt:
 
 @frozen
 class BlockOrder:
-    """Requests the fragments of one block that are listed in `make`. Those in `unread` are missing or corrupt."""
+    """Asks a node to rebuild the fragments of one block that `make` lists.
+
+    `unread` lists the indexes of the fragments that are known to be missing or corrupt.
+    """
 
     owned: OwnedBlock
     make: tuple[FragmentAt, ...]

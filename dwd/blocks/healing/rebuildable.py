@@ -31,7 +31,10 @@ _NO_BLOCK = BlockId(bytes(BLOCK_ID_BYTES))
 
 
 class RebuildChecker:
-    """Runs checks against the devices that respond. A failed check is retried with backoff until a device changes."""
+    """Checks whether absent devices can be rebuilt from the devices that respond.
+
+    A failed check is repeated with backoff. Any change to a device resets the backoff.
+    """
 
     def __init__(self, *, shards: Shards, topology: Topology, recount: Recount, clock: Clock) -> None:
         self._shards, self._topology, self._recount, self._clock = shards, topology, recount, clock
@@ -80,14 +83,14 @@ class RebuildCheck:
             profiles = {holding.profile for holding in answer.holdings if not is_remote_tier(holding.profile)}
             for epoch in (use.epoch for use in counts.epochs if use.blocks):
                 for profile in sorted(profiles):
-                    if await self._loses_placed_block(group, epoch, profile):
+                    if await self._would_lose_placed_block(group, epoch, profile):
                         return False
-            if counts.not_fully_redundant and await self._loses_degraded_block(group):
+            if counts.not_fully_redundant and await self._would_lose_degraded_block(group):
                 return False
         return True
 
-    async def _loses_placed_block(self, group: GroupId, epoch: LayoutEpoch, profile: str) -> bool:
-        """Checks the blocks whose fragments are all where their layout puts them."""
+    async def _would_lose_placed_block(self, group: GroupId, epoch: LayoutEpoch, profile: str) -> bool:
+        """Returns whether a block would be lost, among the blocks whose fragments are all on their assigned devices."""
         layout = self.topology.layout_of(epoch)
         if layout is None:
             raise Unavailable("blocks.layout_unknown", f"this node does not have layout {epoch}")
@@ -102,7 +105,7 @@ class RebuildCheck:
         answer = await self.shards.read_group(group, query, deadline=self.deadline)
         return any(count.profile == profile for count in answer.counts)
 
-    async def _loses_degraded_block(self, group: GroupId) -> bool:
+    async def _would_lose_degraded_block(self, group: GroupId) -> bool:
         """Checks the blocks that have missing fragments, or fragments on substitutes."""
         after = FROM_THE_START
         while True:

@@ -48,7 +48,10 @@ _REENCODED = metrics.counter(
 def target_profile(
     store: ErasureBlockStore, owned: OwnedBlock, bucket: Policy, topology: ClusterTopology
 ) -> tuple[Profile, str]:
-    """Returns the profile to use now under the bucket's policy, and the desired scheme to record in the row."""
+    """Returns the profile to encode the block with now, and the value for the `wanted` field of the block's row.
+
+    `wanted` names the scheme that the bucket's policy calls for, while the block has to use another scheme.
+    """
     remote_tier = class_remote_tier(owned.storage_class, topology)
     if remote_tier:
         return parse_scheme(remote_tier), ""

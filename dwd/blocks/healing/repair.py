@@ -154,14 +154,14 @@ class Repairer:
             if (result := converted.get(owned.stored.block)) is None
             or (result.error is not None and parse_scheme(owned.stored.profile).fragments <= width)
         }
-        repaired = await self._restore(group, list(rest.values()), deadline=deadline, urgent=urgent)
+        repaired = await self._restore_redundancy(group, list(rest.values()), deadline=deadline, urgent=urgent)
         results = dict(zip(rest, repaired, strict=True)) | converted
         return [results[owned.stored.block] for owned in blocks]
 
-    async def _restore(
+    async def _restore_redundancy(
         self, group: GroupId, blocks: Sequence[OwnedBlock], *, deadline: float, urgent: bool
     ) -> list[RepairResult]:
-        """Brings each block to the profile that its row names, on the newest layout."""
+        """Rebuilds or moves fragments until each block has its row's profile in full, placed by the newest layout."""
         layout, now_ms = self._topology.layout(), self._clock.unix_ms()
         state = cluster_state_of(layout.epoch, self._topology.devices(), now_ms, self._dead_after_ms)
         state = state.for_exposed_blocks() if urgent else state
@@ -180,15 +180,15 @@ class Repairer:
                 continue
             target = layout.assigned_devices(owned.stored.block, parse_scheme(owned.stored.profile).fragments)
             works.append(_Work(owned=owned, layout=layout, world=state, places=places, target=target, account=result))
-        await self._advance(batch, works)
+        await self._commit_or_rebuild(batch, works)
         return results
 
-    async def _advance(self, batch: _Batch, works: Sequence[_Work]) -> None:
+    async def _commit_or_rebuild(self, batch: _Batch, works: Sequence[_Work]) -> None:
         """Commits the blocks that have all their fragments, and sends one rebuild request per device for the rest."""
         ready: list[tuple[_Work, _Plan]] = []
         orders: dict[tuple[NodeId, DeviceId], list[tuple[_Work, BlockOrder]]] = {}
         for work in works:
-            plan = self._plan(work)
+            plan = self._plan_placement(work)
             make = tuple(FragmentAt(index=i, device=d) for i, d in plan.wanted() if (i, d) not in work.account.written)
             if make:
                 target = choose_rebuild_target(work.row, [fragment.device for fragment in make])
@@ -201,12 +201,14 @@ class Repairer:
         await run_all([*steps, self._commit(batch, ready)] if ready else steps)
 
     async def _rebuild_on(self, batch: _Batch, node: NodeId, ordered: Sequence[tuple[_Work, BlockOrder]]) -> None:
-        """Asks a node to rebuild fragments, then calls `_advance` again.
+        """Asks a node to rebuild fragments, then calls `_commit_or_rebuild` again.
 
         The recursion ends because each round writes a fragment, excludes a device, or moves the work to this node.
         """
         pending = []
-        for (work, order), report in zip(ordered, await self._ask(batch, node, [o for _, o in ordered]), strict=True):
+        for (work, order), report in zip(
+            ordered, await self._request_rebuild(batch, node, [o for _, o in ordered]), strict=True
+        ):
             if report is None:
                 work.account.outcome = Outcome.LATER
                 continue
@@ -219,9 +221,11 @@ class Repairer:
             else:
                 work.here = True
             pending.append(work)
-        await self._advance(batch, pending)
+        await self._commit_or_rebuild(batch, pending)
 
-    async def _ask(self, batch: _Batch, node: NodeId, blocks: Sequence[BlockOrder]) -> list[RebuiltBlock | None]:
+    async def _request_rebuild(
+        self, batch: _Batch, node: NodeId, blocks: Sequence[BlockOrder]
+    ) -> list[RebuiltBlock | None]:
         """Sends a rebuild request, and returns a report for each block, or None if it was not started.
 
         An unresponsive node counts as a refusal by its device, unless the block also has other target devices.
@@ -275,8 +279,11 @@ class Repairer:
         )
         await run_all([delete_all(self._fragments, self._clock, *entry) for entry in deleted.items()])
 
-    def _plan(self, work: _Work) -> _Plan:
-        """Assigns each fragment a device. Two share a device only if they already do and have nowhere else to go."""
+    def _plan_placement(self, work: _Work) -> _Plan:
+        """Assigns each fragment a device.
+
+        Two fragments share a device only if both are already on that device and have nowhere else to go.
+        """
         fragments = range(len(work.target))
         final: list[DeviceId | None] = [None] * len(work.target)
         make: list[int] = []

@@ -121,7 +121,7 @@ class RepairLog:
         return len(self._waiting)
 
     def take(self) -> list[Entry]:
-        """Takes the buffered entries for `flush` to write."""
+        """Removes and returns the buffered entries. The caller passes them to `flush`."""
         taken, self._waiting = self._waiting, []
         return taken
 
@@ -222,8 +222,8 @@ def _encode_entry(entry: Entry) -> tuple[Any, ...]:
         entry.margin,
         entry.reason,
         int(entry.decoded),
-        _pack(entry.read),
-        _pack(entry.written),
+        _encode_fragments(entry.read),
+        _encode_fragments(entry.written),
         entry.read_bytes,
         entry.written_bytes,
         entry.waited_ms,
@@ -244,8 +244,8 @@ def _decode_entry(row: Sequence[Any]) -> Entry:
         margin=row[7],
         reason=row[8],
         decoded=bool(row[9]),
-        read=_unpack(row[10]),
-        written=_unpack(row[11]),
+        read=_decode_fragments(row[10]),
+        written=_decode_fragments(row[11]),
         read_bytes=row[12],
         written_bytes=row[13],
         waited_ms=row[14],
@@ -254,11 +254,11 @@ def _decode_entry(row: Sequence[Any]) -> Entry:
     )
 
 
-def _pack(fragments: Sequence[Fragment]) -> str:
+def _encode_fragments(fragments: Sequence[Fragment]) -> str:
     return json.dumps([[index, hex_id(device)] for index, device in fragments], separators=(",", ":"))
 
 
-def _unpack(packed: str) -> tuple[Fragment, ...]:
+def _decode_fragments(packed: str) -> tuple[Fragment, ...]:
     return tuple((index, DeviceId(parse_hex_id(device))) for index, device in json.loads(packed))
 
 

@@ -37,9 +37,15 @@ BATCHES_MAX = 24
 """With this many batches running, only idle devices get a new batch, so concurrency grows with the device count."""
 TARGETS_MAX = 256
 TARGET_BATCHES_MAX = 3
-"""Pipelines a target's work: one batch is rebuilt while another is verified and a third is committed."""
+"""The maximum number of concurrent batches per target device.
+
+One batch can be rebuilt while a second is verified and a third is committed.
+"""
 TURN_SECONDS = 2.0
-"""How long one `work` call dispatches batches. They keep running afterward, so a slow target blocks no other."""
+"""How long one `work` call dispatches batches.
+
+The batches keep running after the call returns, so a slow target device does not block other devices.
+"""
 RATE_SECONDS = 10.0
 """The window over which the repair rate is averaged."""
 RECENT_MAX = 4_096

@@ -37,7 +37,7 @@ PAGE_SECONDS = 10.0
 REST_SHARE = 10.0
 """The pause after a pass, as a multiple of the time that it took."""
 NO_SPACE_DEFERRED_MAX = 1_000
-"""While this many repairs wait for space, no block is queued only to be converted."""
+"""While this many repairs are deferred for lack of space, blocks that need only a conversion are not queued."""
 LAST_PLACEMENT = 0xFFFF
 UNREADABLE = -1
 """The loss tolerance reported for an unreadable block."""
@@ -47,7 +47,7 @@ _log = structlog.get_logger("dwd.blocks")
 
 @dataclass(slots=True, kw_only=True)
 class Walk:
-    """One pass over a shard: over all rows if `full`, or else over those marked for repair."""
+    """The state of one scan of a shard. It covers all rows if `full` is true, or else the rows marked for repair."""
 
     group: GroupId
     world: ClusterState
@@ -58,7 +58,7 @@ class Walk:
     devices: object
     """The device table when the pass began. Every change replaces it, so it is compared by identity."""
     exposed_before: Mapping[BlockId, int]
-    """When each block became exposed, according to the last count."""
+    """When each degraded block came within one failure of being unreadable, according to the previous scan."""
     candidates: frozenset[Candidate]
     asking: dict[DeviceId, int] = field(default_factory=dict)
     """The devices whose contents this pass checks, and when each came up."""
@@ -129,7 +129,10 @@ class RowScanner:
         )
 
     def include_conversion(self, owned: OwnedBlock, needs: BlockNeeds, walk: Walk) -> BlockNeeds:
-        """Adds any currently possible `auto` conversion to `needs`, and records a required one in the walk."""
+        """Returns `needs` plus the conversion that the `auto` profile calls for, if that conversion is possible now.
+
+        A required conversion is also recorded in `walk.to_convert`.
+        """
         conversion = None if self.profiles is None else self.profiles.plan_conversion(owned)
         if conversion is None:
             return needs
@@ -147,7 +150,10 @@ class RowScanner:
         return {device: view.node for device, view in self.topology.devices().items()}
 
     def _scan_row(self, owned: OwnedBlock, walk: Walk, nodes: Mapping[DeviceId, NodeId]) -> bool:
-        """Counts and queues one block. Returns True if only its row's epoch is behind."""
+        """Counts one block, and queues its repair if needed.
+
+        Returns True if the block needs only an update of the layout epoch in its row.
+        """
         row = owned.stored
         if is_remote_tier(row.profile):
             return row.layout_epoch != walk.world.epoch
@@ -180,7 +186,10 @@ class RowScanner:
         return needs.advance
 
     def _find_degraded_since(self, row: StoredBlock, walk: Walk, needs: BlockNeeds) -> int:
-        """Returns when the block became degraded: at the latest when the last of its devices went down."""
+        """Returns when the block became degraded, in Unix milliseconds.
+
+        The result is no later than the most recent time that one of the block's down devices went down.
+        """
         now = self.clock.unix_ms()
         views = map(self.topology.devices().get, locations(self.topology, row).values())
         down_since = [view.down_since_ms for view in views if view and view.health is not DeviceHealth.UP]

@@ -31,7 +31,7 @@ from dwd.runtime.concurrency import fan_out
 STEP_SECONDS = 30.0
 BLOCKS_AT_ONCE = 4
 SEARCHED_MAX = 100_000
-"""How many fruitless searches are remembered. Further ones are repeated at each walk."""
+"""The maximum number of blocks remembered as searched without success. Other blocks are searched at every scan."""
 
 _log = structlog.get_logger("dwd.blocks")
 
@@ -47,10 +47,13 @@ class Salvager:
         self._up: dict[DeviceId, int] = {}
         """The devices that are up, and since when."""
         self._searched: set[BlockId] = set()
-        """The blocks for which a search of these devices found too few fragments."""
+        """The blocks for which a search of the devices in `_up` found too few fragments."""
 
     async def salvage(self, group: GroupId, page: Sequence[OwnedBlock]) -> tuple[list[OwnedBlock], set[DeviceId]]:
-        """Returns the changed rows, and the devices that have to be asked again because a call failed."""
+        """Searches for the fragments of the page's unreadable blocks, and updates the rows of the recovered blocks.
+
+        Returns the changed rows, and the devices that must be queried again because a call failed.
+        """
         views = self._topology.devices().values()
         up = {view.device: view.changed_ms for view in views if view.health is DeviceHealth.UP}
         if up != self._up:
@@ -58,7 +61,7 @@ class Salvager:
         wanted = {owned.stored.block: owned for owned in page if self._needs_search(owned.stored)}
         if not wanted:
             return [], set()
-        held = await self._recount.ask(dict.fromkeys(up, tuple(wanted)), verify=False, deadline=self._deadline())
+        held = await self._recount.ask(dict.fromkeys(up, tuple(wanted)), verify=False, deadline=self._new_deadline())
         holders: dict[BlockId, list[tuple[int, DeviceId]]] = {block: [] for block in wanted}
         for device, fragments in held.items():
             for block, index in fragments or ():
@@ -82,25 +85,32 @@ class Salvager:
     async def _salvage_block(
         self, group: GroupId, owned: OwnedBlock, holders: Sequence[tuple[int, DeviceId]]
     ) -> OwnedBlock | None:
-        """Returns the new row, or None if too few fragments are intact. Raises DwError if a call fails."""
+        """Points the block's row at the intact fragments among `holders`, and returns the new row.
+
+        Returns None if too few fragments are intact. Raises DwError if a call fails.
+        """
         row, needed = owned.stored, parse_scheme(owned.stored.profile).data
-        if len(dict(holders)) < needed or len(intact := await self._verify(row, holders)) < needed:
+        if len(dict(holders)) < needed or len(intact := await self._find_intact_fragments(row, holders)) < needed:
             return None
-        new_row = self._place(row, locations(self._topology, row) | intact)
+        new_row = self._build_row(row, locations(self._topology, row) | intact)
         owner = Owner(bucket=owned.bucket, key=owned.key)
         try:
-            _ = await self._reader.read(new_row, owner=owner, offset=0, length=row.length, deadline=self._deadline())
+            _ = await self._reader.read(
+                new_row, owner=owner, offset=0, length=row.length, deadline=self._new_deadline()
+            )
         except Corrupt:
             return None
-        await self._catalogue.update_block(group, row, new_row, deadline=self._deadline())
+        await self._catalogue.update_block(group, row, new_row, deadline=self._new_deadline())
         _log.info("found the fragments of an unreadable block", block=row.block.hex())
         return replace(owned, stored=new_row)
 
-    async def _verify(self, row: StoredBlock, holders: Sequence[tuple[int, DeviceId]]) -> dict[int, DeviceId]:
-        """Returns a device for each intact fragment, preferably the one in the row. Raises Unavailable."""
+    async def _find_intact_fragments(
+        self, row: StoredBlock, holders: Sequence[tuple[int, DeviceId]]
+    ) -> dict[int, DeviceId]:
+        """Returns a device for each intact fragment, preferring the device that the row names. Raises Unavailable."""
         queries = {device: [row.block] for _, device in holders}
         recorded, intact = locations(self._topology, row), dict[int, DeviceId]()
-        for device, fragments in (await self._recount.ask(queries, verify=True, deadline=self._deadline())).items():
+        for device, fragments in (await self._recount.ask(queries, verify=True, deadline=self._new_deadline())).items():
             if fragments is None:
                 raise Unavailable("blocks.device_failed", f"device {device:016x} did not respond")
             for (_, index), fragment in fragments.items():
@@ -108,7 +118,7 @@ class Salvager:
                     intact[index] = device
         return intact
 
-    def _place(self, row: StoredBlock, places: Mapping[int, DeviceId]) -> StoredBlock:
+    def _build_row(self, row: StoredBlock, places: Mapping[int, DeviceId]) -> StoredBlock:
         """Returns the row updated with these fragment locations."""
         homes = locations(self._topology, replace(row, handoffs=(), missing=()))
         moved = [index for index, home in homes.items() if places.get(index, home) != home]
@@ -118,5 +128,5 @@ class Salvager:
             missing=tuple(index for index in homes if index not in places),
         )
 
-    def _deadline(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + STEP_SECONDS

@@ -96,13 +96,13 @@ class SampleWorker:
         for group, due_at in self._next_at.items():
             if due_at <= now:
                 self._next_at[group] = now + interval
-                owned = await self._draw(group)
+                owned = await self._pick_random_block(group)
                 if owned is not None:
                     await self._verify_within_budget(owned)
         return Progress.IDLE
 
-    async def _draw(self, group: GroupId) -> OwnedBlock | None:
-        """Picks a random placement, and returns the first block at or after it.
+    async def _pick_random_block(self, group: GroupId) -> OwnedBlock | None:
+        """Picks a random point in the placement hash space, and returns the first block at or after that point.
 
         Returns None if there is no such block, or if it is in a remote tier.
         """

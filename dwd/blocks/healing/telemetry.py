@@ -45,15 +45,15 @@ def watch_healing(counting: Callable[[], WalkCounts], parked: Callable[[], int],
     """Exports the scan counts as gauges, and returns a function that unregisters them."""
     peak_bytes = 0
 
-    def age() -> float:
+    def measure_oldest_exposure() -> float:
         oldest = min(counting().exposed.values(), default=0)
         return max(0.0, (clock.unix_ms() - oldest) / 1000) if oldest else 0.0
 
-    def todo(size: Callable[[Amount], int]) -> Reading:
+    def measure_backlog(size: Callable[[Amount], int]) -> Reading:
         pending = counting().todo
         return [(size(pending.get(urgency, Amount())), {"urgency": urgency.name.lower()}) for urgency in Urgency]
 
-    def progress() -> float:
+    def measure_progress() -> float:
         """Returns the completed fraction, taking the largest backlog seen as the rebuild's total size."""
         nonlocal peak_bytes
         bytes_left = sum(amount.bytes for urgency, amount in counting().todo.items() if urgency is not Urgency.MOVE)
@@ -61,9 +61,9 @@ def watch_healing(counting: Callable[[], WalkCounts], parked: Callable[[], int],
         return 1 - bytes_left / peak_bytes if bytes_left else 1.0
 
     watches = ExitStack()
-    watches.callback(_EXPOSED.watch(age))
-    watches.callback(_BYTES.watch(lambda: todo(lambda amount: amount.bytes)))
-    watches.callback(_BLOCKS.watch(lambda: todo(lambda amount: amount.blocks)))
-    watches.callback(_PROGRESS.watch(progress))
+    watches.callback(_EXPOSED.watch(measure_oldest_exposure))
+    watches.callback(_BYTES.watch(lambda: measure_backlog(lambda amount: amount.bytes)))
+    watches.callback(_BLOCKS.watch(lambda: measure_backlog(lambda amount: amount.blocks)))
+    watches.callback(_PROGRESS.watch(measure_progress))
     watches.callback(_PARKED.watch(parked))
     return watches.close

@@ -33,7 +33,10 @@ YES, NO = "yes", "no"
 
 @frozen
 class VerifyProgress:
-    """The counts so far. The job resumes past `after` in `group`, which is 0 before the first shard."""
+    """The job's counts so far, and its position.
+
+    The job resumes in shard `group`, past the block `after`. `group` is 0 before the first shard is scanned.
+    """
 
     group: int = 0
     after: str = ""

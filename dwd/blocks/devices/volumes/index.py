@@ -130,7 +130,7 @@ class FragmentIndex:
         with _translate_errors():
             self._db = apsw.Connection(path, vfs=vfs or None)
             try:
-                self._prepare()
+                self._prepare_database()
                 _ = self._load_usage()
             except BaseException:
                 skip_closing_checkpoint(self._db)
@@ -197,8 +197,8 @@ class FragmentIndex:
                 uses = self._load_usage()
                 self._uses = None  # a failed transaction would leave the cached usage wrong
                 with self._transaction():
-                    touched = self._count(uses, piece)
-                    self._store(piece, checkpoint if number == len(pieces) else None)
+                    touched = self._update_usage(uses, piece)
+                    self._write_rows(piece, checkpoint if number == len(pieces) else None)
                     self._store_usage(uses, touched)
                 self._uses = uses
                 for key, place in piece:
@@ -272,7 +272,7 @@ class FragmentIndex:
             if len(self._recent) > RECENT_MAX:
                 self._recent.popitem(last=False)
 
-    def _store(self, piece: Sequence[tuple[FragmentKey, Place | None]], checkpoint: Checkpoint | None) -> None:
+    def _write_rows(self, piece: Sequence[tuple[FragmentKey, Place | None]], checkpoint: Checkpoint | None) -> None:
         self._db.executemany(
             "INSERT OR REPLACE INTO fragments VALUES (?, ?, ?, ?, ?, ?)",
             [(k.block, k.index, p.segment, p.offset, p.head, p.length) for k, p in piece if p is not None],
@@ -287,7 +287,7 @@ class FragmentIndex:
                 (self._journal, checkpoint.segment, checkpoint.offset, checkpoint.sequence),
             )
 
-    def _count(self, uses: dict[int, VolumeUse], piece: Sequence[tuple[FragmentKey, Place | None]]) -> set[int]:
+    def _update_usage(self, uses: dict[int, VolumeUse], piece: Sequence[tuple[FragmentKey, Place | None]]) -> set[int]:
         """Adds the effect of `piece` to `uses`, and returns the affected volumes."""
         touched: set[int] = set()
         for key, place in piece:
@@ -333,7 +333,7 @@ class FragmentIndex:
         with self._lock, _translate_errors():
             yield
 
-    def _prepare(self) -> None:
+    def _prepare_database(self) -> None:
         if not self._db.pragma("page_count"):
             self._db.pragma("auto_vacuum", "INCREMENTAL")
         self._db.execute("PRAGMA journal_mode = WAL")

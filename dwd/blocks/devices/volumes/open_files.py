@@ -38,7 +38,7 @@ class OpenFiles:
             entry = self._open.get(segment)
             if entry is None:
                 while len(self._open) >= OPEN_FILES_MAX:
-                    self._retire(next(iter(self._open)))
+                    self._evict_file(next(iter(self._open)))
                 entry = self._open[segment] = _Open(self._files.open(self._path(segment), writable=False))
             entry.readers += 1
         try:
@@ -63,14 +63,14 @@ class OpenFiles:
         """Evicts the file of a volume that will not be opened again."""
         with self._lock:
             if segment in self._open:
-                self._retire(segment)
+                self._evict_file(segment)
 
     def close(self) -> None:
         with self._lock:
             for segment in list(self._open):
-                self._retire(segment)
+                self._evict_file(segment)
 
-    def _retire(self, segment: int) -> None:
+    def _evict_file(self, segment: int) -> None:
         entry = self._open.pop(segment)
         entry.retired = True
         if not entry.readers:

@@ -14,7 +14,7 @@ from dwd.runtime.journal.frames import Frame
 
 @dataclass(slots=True)
 class Note:
-    """Accompanies a submission to the writer thread, which records here where the batch ended."""
+    """Travels with submitted frames to the writer thread, which sets `tail` to the position where their batch ended."""
 
     tail: Tail | None = None
 
@@ -36,6 +36,7 @@ class VolumePolicy:
 
     @property
     def allocate_bytes(self) -> int:
+        """The size of the next preallocation step. It grows with the bytes stored, up to the configured limit."""
         used_bytes = max(self.live_bytes, self.tail().offset if self.tail else 0)
         return min(
             self._allocate_bytes, ALLOCATE_BYTES_MIN * max(1, int(used_bytes * ALLOCATE_SHARE) // ALLOCATE_BYTES_MIN)
@@ -52,6 +53,7 @@ class VolumePolicy:
         return ()
 
     def committed(self, notes: Sequence[object]) -> None:
+        """Called once a batch is committed. Stores the batch's end position in each `Note`."""
         tail = self.tail() if self.tail is not None else None
         for note in notes:
             if isinstance(note, Note):

@@ -143,7 +143,7 @@ class _Scan:
         """
         present = set(self._segments)
         checked = present & {*self._segments[-SIZES_CHECKED:], checkpoint.segment}
-        sizes = {segment: self._size(self._path(segment)) for segment in checked}
+        sizes = {segment: self._read_file_size(self._path(segment)) for segment in checked}
         for segment, use in self._index.get_usage().items():
             size = sizes.get(segment, use.end if segment in present else 0)
             if use.end > size:
@@ -161,7 +161,7 @@ class _Scan:
     def _path(self, segment: int) -> Path:
         return self._directory / volume_name(segment)
 
-    def _size(self, path: Path) -> int:
+    def _read_file_size(self, path: Path) -> int:
         with contextlib.closing(self._files.open(path, writable=False)) as file:
             return file.size()
 
@@ -182,7 +182,7 @@ class _Scan:
             _log.warning("volume header is damaged", volume=segment)
             self._tail = Tail(segment=segment + 1, offset=0, sequence=self._tail.sequence)
         elif last:
-            self._drop_unfinished(segment)
+            self._remove_unfinished_volume(segment)
 
     def _scan_batches(self, file: File, segment: int, offset: int, sequence: int | None, *, last: bool) -> int:
         """Scans a volume from `offset`, and returns the number of batches read."""
@@ -192,7 +192,7 @@ class _Scan:
         for scanned in scan:
             if isinstance(scanned, ScannedBatch):
                 self._batches += 1
-                self._apply(zip(scanned.head.frames, scanned.payloads, strict=True))
+                self._collect_changes(zip(scanned.head.frames, scanned.payloads, strict=True))
                 if len(self._changes) >= FLUSH_CHANGES:
                     self._tail = Tail(segment=segment, offset=scanned.head.end, sequence=scanned.head.sequence + 1)
                     self._flush()
@@ -202,7 +202,7 @@ class _Scan:
             self._damaged += 1
             torn = last and scanned.later is None
             _log.warning("volume is damaged", volume=segment, offset=scanned.offset, torn=torn)
-            self._apply(scanned.sound)
+            self._collect_changes(scanned.sound)
             if torn:
                 tail = self._recover_torn_batch(file, segment, scanned)
         self._tail = tail or Tail(segment=segment, offset=scan.offset, sequence=max(scan.sequence, sequence_min))
@@ -219,7 +219,7 @@ class _Scan:
             file.sync()
         return None
 
-    def _apply(self, frames: Iterable[tuple[FrameHeader, memoryview]]) -> None:
+    def _collect_changes(self, frames: Iterable[tuple[FrameHeader, memoryview]]) -> None:
         for frame, payload in frames:
             try:
                 self._changes.update(changes_of_frame(frame, payload))
@@ -233,7 +233,7 @@ class _Scan:
         self._index.flush(list(self._changes.items()), checkpoint)
         self._changes.clear()
 
-    def _drop_unfinished(self, segment: int) -> None:
+    def _remove_unfinished_volume(self, segment: int) -> None:
         """Removes an empty volume whose creation was interrupted. Its number is reused."""
         if self._writable:
             self._files.remove(self._path(segment))

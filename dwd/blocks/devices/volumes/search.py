@@ -22,7 +22,7 @@ from dwd.runtime.journal.scan import Gap, ScannedBatch, SegmentScan
 from dwd.runtime.journal.segments import HEADER_BYTES
 
 SEARCH_BYTES = 16 * MIB
-"""A step reads whole batches until it reaches this many bytes."""
+"""One step of the search reads whole batches until it has read this many bytes."""
 
 
 class VolumeSearch:
@@ -43,7 +43,7 @@ class VolumeSearch:
     async def step(self) -> int | None:
         """Advances the search, and returns a sealed volume that must be compacted, if any.
 
-        It returns the same volume until that is removed. Raises the same errors as an append.
+        Every call returns the same volume until compaction has removed the volume. Raises the same errors as an append.
         """
         volumes = self.volumes
         try:

@@ -37,7 +37,10 @@ REPAIR_BYTES = 64 * MIB
 LIVE_SHARE = 0.5
 """A volume is compacted when less than this share of it is live."""
 LIVE_SHARE_DEVICE = 0.9
-"""While a device's live share is below this, its emptiest volume is compacted, copying at most 9 bytes to free one."""
+"""While less than this share of a device's stored bytes is live, the device's emptiest volume is compacted.
+
+Compaction then copies at most 9 bytes for each byte that it frees.
+"""
 LIVE_SHARE_SHORT = 0.95
 """Replaces LIVE_SHARE once a device's free space has fallen to its reserve."""
 
@@ -47,7 +50,10 @@ if 2 * (FRAME_BYTES_MAX + FRAME_HEADER_BYTES + BATCH_HEADER_BYTES) + HEADER_BYTE
 
 @frozen
 class Sizes:
-    """The sizes for one device. Client and repair writes are refused below `clients` and `repair` free bytes."""
+    """The volume size, allocation step and reserves of one device.
+
+    Client writes are refused when fewer than `clients` bytes are free, and repair writes when fewer than `repair` are.
+    """
 
     volume_bytes: int
     allocate_bytes: int

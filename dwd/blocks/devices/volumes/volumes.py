@@ -40,7 +40,7 @@ OVERLAY_FLUSH_ROWS = 4_096
 OVERLAY_ROWS_MAX = 200_000
 """At this many unflushed changes, puts are refused because the index is too slow or cannot be written."""
 MOVES_MAX = 3
-"""How often a fragment is looked up again because compaction moved it while it was read."""
+"""The maximum number of times that a read is retried because compaction moved the fragment during the read."""
 
 _NOT_IN_OVERLAY = Place(0, 0, 0, 0)
 """The sentinel for a key that is not in the overlay. Volume 0 never holds a fragment."""
@@ -62,7 +62,7 @@ class Volumes:
         writable: bool = True,
         on_damaged: Callable[[IndexDamaged], None] | None = None,
     ) -> None:
-        """Unless `writable`, the device is never modified and every append is refused.
+        """If `writable` is false, the device is never modified and every append is refused.
 
         `on_damaged` is called when an operation finds the index damaged.
         """
@@ -181,7 +181,11 @@ class Volumes:
         landed: Callable[[Sequence[Position]], None],
         failed: Callable[[], None] | None = None,
     ) -> asyncio.Future[Sequence[Position]]:
-        """Appends frames. Once they are durable, `landed` runs on the loop, in order, even if no caller is waiting."""
+        """Appends frames, and returns a future for their positions.
+
+        Once the frames are durable, the callback `landed` runs on the event loop, in submission order, even if no
+        caller is waiting. If the write fails, `failed` runs instead.
+        """
         note = Note()
 
         def on_done(positions: Sequence[Position], error: DwError | None) -> None:

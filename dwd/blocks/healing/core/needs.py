@@ -60,15 +60,20 @@ class ClusterState:
     """Devices that are not counted as dead only because their nodes are in maintenance."""
 
     def for_exposed_blocks(self) -> ClusterState:
-        """Returns the state without the maintenance exemption, for blocks that one more loss makes unreadable."""
+        """Returns a state in which maintenance does not keep a down device from counting as dead.
+
+        This state applies to blocks that one more loss would make unreadable.
+        """
         return replace(self, dead=self.dead | self.spared) if self.spared else self
 
 
 @frozen
 class BlockNeeds:
-    """What a block needs. `cause` is None if nothing can or must be done now. `margin` is how many more domains may be
-    lost, and is negative if the block is unreadable. With `advance`, the fragments already match the newest layout and
-    only the row is behind. `moves` lists the misplaced fragments as (index, from, to).
+    """The repair or move that a block needs.
+
+    `cause` is None if nothing can or must be done now. `margin` is how many more failure domains may be lost, and is
+    negative if the block is unreadable. If `advance` is true, the fragments already match the newest layout, and only
+    the layout epoch in the row must be updated. `moves` lists the misplaced fragments as (index, from, to).
     """
 
     cause: Cause | None
@@ -88,6 +93,7 @@ class BlockNeeds:
 
     @property
     def exposed(self) -> bool:
+        """Whether the block is degraded, and cannot survive the loss of one more failure domain."""
         return self.degraded and self.at_risk
 
     @property
@@ -184,7 +190,10 @@ def assess_block(
 
 
 def add_conversion(needs: BlockNeeds, size: int, *, is_required: bool) -> BlockNeeds:
-    """Returns the needs of a block that is re-encoded into `size` bytes. Saving space is as urgent as a move."""
+    """Returns `needs`, updated for a block that will be re-encoded into `size` bytes.
+
+    A conversion that only saves space gets the same priority as a rebalancing move.
+    """
     cause = min(needs.cause or Cause.MOVE, Cause.WEAKER if is_required else Cause.MOVE, key=_ORDER.index)
     return replace(needs, cause=cause, advance=False, stranded=False, moves=(), conversion_bytes=size)
 
@@ -231,7 +240,11 @@ def _map_failure_domains(
 
 
 def _count_tolerated_losses(available: Iterable[DeviceId], domain: Mapping[DeviceId, int], data: int) -> int:
-    """Returns how many domains can fail, fullest first, and still leave `data` fragments, or -1 if too few remain."""
+    """Returns how many failure domains can fail and still leave `data` fragments.
+
+    The domains with the most fragments are assumed to fail first. Returns -1 if too few fragments are available
+    already.
+    """
     sizes = sorted(Counter(domain[device] for device in available).values())
     left, lost = sum(sizes), -1
     while left >= data:

@@ -18,7 +18,7 @@ SERVICE = "dwd.blocks.v1.Rebuilds"
 REBUILD = f"/{SERVICE}/Rebuild"
 ORDER_SECONDS_MAX = 120.0
 WORK_SHARE = 0.9
-"""The work gets this share of the caller's time, so that the report still reaches it when a device hangs."""
+"""The rebuild gets this share of the caller's timeout, so the caller still gets a report if a device hangs."""
 
 
 class GrpcRebuilds:
