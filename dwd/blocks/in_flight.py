@@ -27,7 +27,10 @@ class InFlight(Generic[Q, A]):
         self._for_all = self._failed = False
 
     def begin(self, request: Q, ask: Callable[[], Awaitable[A]]) -> None:
-        """Starts a request, creating a task only if `ask` returns a coroutine. A DwError becomes its result."""
+        """Starts a request by calling `ask`. A task is created only if `ask` returns a coroutine.
+
+        If `ask` raises a DwError, the request counts as finished with that error.
+        """
         answer: asyncio.Future[A]
         try:
             call = ask()

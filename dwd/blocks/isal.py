@@ -141,7 +141,10 @@ def _get_driver(data: int, parity: int) -> pyeclib.ec_iface.ECDriver:
 
 @lru_cache(maxsize=64)
 def _build_headers(data: int, parity: int, length: int) -> tuple[bytes, ...]:
-    """Returns liberasurecode's headers by encoding zeros. With checksums off, they do not depend on the data."""
+    """Returns the fragment headers that liberasurecode expects, obtained by encoding a block of zeros.
+
+    With checksums off, the headers do not depend on the data.
+    """
     return tuple(fragment[:_HEADER_BYTES] for fragment in _get_driver(data, parity).encode(bytes(length * data)))
 
 

@@ -182,7 +182,7 @@ class Latencies:
         return record.seconds > SLUGGISH_FACTOR * self._refresh_medians()[0]
 
     def claim_probe(self, device: DeviceId) -> bool:
-        """Returns True once each time a slow device is due for a probe."""
+        """Returns whether the device is due for a probe. If so, the next probe is due PROBE_SECONDS later."""
         record, now = self._get_record(device), self._clock.monotonic()
         if now < record.probe_due:
             return False
@@ -200,6 +200,7 @@ class Latencies:
         return Load(weight=weight, inflight=record.inflight, seconds=record.seconds)
 
     def standing(self, device: DeviceId) -> LatencyStatus:
+        """Returns the device's circuit breaker state, slowness, requests in flight and read latency."""
         record = self._records.get(device) or _Record()
         return LatencyStatus(
             breaker=record.breaker.state,
@@ -216,7 +217,11 @@ class Latencies:
         return min(WRITE_SLOW_SECONDS_MAX, max(WRITE_SLOW_SECONDS_MIN, p99 * WRITE_SLOW_FACTOR))
 
     def read_hedge_seconds(self, device: DeviceId) -> float:
-        """Returns the delay before a hedged read: the device's p95, capped relative to the others and bounded."""
+        """Returns how many seconds a read from the device may take before it is hedged.
+
+        The delay is the device's p95, capped at a multiple of the median p95 of all devices, and kept within fixed
+        bounds.
+        """
         p95, median_p95 = self._get_record(device).reads.percentile, self._refresh_medians()[1]
         delay = READ_HEDGE_SECONDS_MAX / 4 if p95 is None else p95
         if median_p95:

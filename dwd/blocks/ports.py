@@ -35,7 +35,10 @@ class BlockStore(Protocol):
         ...
 
     def wanted(self, policy: Policy, blocks: Sequence[StoredBlock]) -> tuple[StoredBlock, ...]:
-        """Returns the rows of blocks written under another policy, with `wanted` set according to this one."""
+        """Returns the rows of blocks that were written under another policy, updated for `policy`.
+
+        Only each row's `wanted` field changes. It names the scheme that the block should be converted to.
+        """
         ...
 
     def discard(self, blocks: Sequence[StoredBlock]) -> None:

@@ -37,7 +37,10 @@ LAYOUT_SECONDS = 5.0
 LAYOUT_LOOK_SECONDS = 0.02
 PROBE_DEADLINE_SECONDS = 10.0
 KNOWN_DOWN = "known_down"
-"""A field of blocks.unreadable: the control group lists too many of the block's devices as down, so do not wait."""
+"""The name of a field of the error blocks.unreadable.
+
+The field is true if the control group lists too many of the block's devices as down. The caller should then not wait.
+"""
 
 _DEGRADED = metrics.counter(
     "dwd.blocks.reads.degraded",
@@ -121,7 +124,11 @@ class BlockReader:
             is_known = self.topology.layout_of(block.layout_epoch) is not None
 
     def rank_sources(self, where: Mapping[int, DeviceId]) -> list[int]:
-        """Returns fragment indexes, best source first: responsive, not slow, near, then by the strategy."""
+        """Returns the fragment indexes with the best source first.
+
+        Responsive devices come first, then devices that are not slow, then local devices. The balancing strategy breaks
+        ties.
+        """
         devices, local = self.topology.devices(), self.topology.local_node
         indexes = list(where)
         loads = []
@@ -157,7 +164,7 @@ class BlockReader:
             _ = self.tasks.spawn(self._probe(device, key), name="probe")
 
     async def _probe(self, device: DeviceId, key: FragmentKey) -> None:
-        """Requests one byte."""
+        """Reads one byte from the device, and records the latency or the failure."""
         began = self.latencies.record_start(device)
         deadline = self.clock.monotonic() + PROBE_DEADLINE_SECONDS
         try:
@@ -187,7 +194,7 @@ class _Request:
 
 @dataclass(slots=True)
 class _BlockRead:
-    """One read in progress. Columns [lo, hi) span all requested ranges within their fragments."""
+    """One read in progress. `_hull` is the smallest range of fragment offsets that covers every requested piece."""
 
     reader: BlockReader
     block: StoredBlock
@@ -204,7 +211,7 @@ class _BlockRead:
     _hull: tuple[int, int] = (0, 0)
     _degraded: bool = False
     _spare: bool = False
-    """More requests than necessary may be in flight."""
+    """True once more requests than necessary may be in flight."""
     _hedged_at: float = -math.inf
     """When slow requests were last hedged. A request that has become slow since must end the next wait at once."""
 
@@ -218,10 +225,10 @@ class _BlockRead:
         self._hull = (min(p.start for p in self.pieces), max(p.end for p in self.pieces))
         latencies = self.reader.latencies
         try:
-            self._begin(deadline)
+            self._send_first_requests(deadline)
             views = None
             while views is None:
-                await self._step(deadline)
+                await self._wait_and_hedge(deadline)
                 views = self._assemble_direct() or self._decode_pieces()
             for request in self._active.requests.values():
                 latencies.record_hedge_loss(request.device, request.began)
@@ -235,14 +242,14 @@ class _BlockRead:
                 answer.cancel()
         return views
 
-    def _begin(self, deadline: float) -> None:
+    def _send_first_requests(self, deadline: float) -> None:
         wanted = [(p, self._where.get(p.index)) for p in self.pieces]
         sluggish = self._find_slow_devices()
         direct = self.profile.kind is Kind.REED_SOLOMON
         if direct and all(d is not None and d not in sluggish and self.reader.is_responsive(d) for _, d in wanted):
             for piece, _ in wanted:
                 padded = self._hull[1] - piece.end < self.profile.data  # the last fragment: take its few zeros too
-                self._ask(piece.index, piece.start, self._hull[1] if padded else piece.end, deadline)
+                self._request_fragment(piece.index, piece.start, self._hull[1] if padded else piece.end, deadline)
             return
         self._degraded = direct
         self._request_more(deadline, slow=0)
@@ -256,7 +263,7 @@ class _BlockRead:
                 reader.probe_if_due(device, FragmentKey(self.block.block, index))
         return slow
 
-    async def _step(self, deadline: float) -> None:
+    async def _wait_and_hedge(self, deadline: float) -> None:
         """Waits until a request completes or becomes slow, then requests more fragments if needed."""
         if not self._active.requests:
             raise self._unreadable_error()
@@ -319,10 +326,10 @@ class _BlockRead:
             }:
                 if index in self._tried and index not in self._got:
                     continue
-                self._ask(index, lo, hi, deadline)
+                self._request_fragment(index, lo, hi, deadline)
                 needed -= 1
 
-    def _ask(self, index: int, start: int, end: int, deadline: float) -> None:
+    def _request_fragment(self, index: int, start: int, end: int, deadline: float) -> None:
         device = self._where[index]
         self._tried.add(index)
         reader = self.reader

@@ -16,9 +16,9 @@ LOST = "blocks.depot_lost"
 
 
 class TierStore(Protocol):
-    """Stores blocks in remote tiers, encrypted with their own key. The server learns only their length.
+    """Stores blocks in remote tiers, encrypted with their own key. The remote server learns only the blocks' lengths.
 
-    A `deadline` is for the first bytes. A transfer that keeps moving may end long after it.
+    A `deadline` applies only to the first bytes. A transfer that keeps making progress may end long after the deadline.
     """
 
     async def write(self, data: Buffer, stored: StoredBlock, *, owner: Owner, deadline: float) -> None:

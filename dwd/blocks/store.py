@@ -63,7 +63,7 @@ _log = structlog.get_logger("dwd.blocks")
 class StoreOptions:
     small_block_bytes: int = SMALL_BLOCK_BYTES
     tier: Callable[[], Tier] = lambda: TIER_DEFAULT
-    """Returns the cluster's tier, which applies to buckets without their own."""
+    """Returns the cluster's customer tier, which applies to the buckets that set no tier."""
     read_balance: Strategy = Strategy.ADAPTIVE
 
 
@@ -80,7 +80,7 @@ class ErasureBlockStore:
         options: StoreOptions | None = None,
         depots: TierStore | None = None,
     ) -> None:
-        """Without a tier store, blocks in remote tiers are unreachable from here."""
+        """`depots` is the store for remote tiers. Without it, blocks in remote tiers cannot be read or written."""
         self.reports = Reports()
         self.leftovers = Leftovers()
         self.latencies = Latencies(clock)
@@ -252,7 +252,10 @@ class ErasureBlockStore:
         return tuple(rows)
 
     def effective(self, policy: Policy, length: int) -> tuple[Profile, str]:
-        """Returns the scheme to write now, and the desired scheme's name if the first is only a fallback."""
+        """Returns the scheme to write a block of this length with now, and the name of the scheme that is desired.
+
+        The name is empty unless the returned scheme is only a fallback.
+        """
         wanted = self.choose_scheme(self.resolve_policy(policy).profile, length)
         fallback = choose_fallback(wanted, self.domains(), allow_fallback=policy.allow_fallback)
         return (wanted, "") if fallback is None else (fallback, wanted.scheme)
@@ -359,8 +362,9 @@ class ErasureBlockStore:
 
 
 def memory_of(scheme: Profile, length: int) -> int:
-    """Returns the bytes of memory for a block of this size with its fragments. Copies share one buffer, and a remote
-    tier receives the encrypted block.
+    """Returns the bytes of memory needed to hold a block of this length together with its fragments.
+
+    All replicas share one extra buffer. A remote tier also needs one extra buffer, for the encrypted block.
     """
     if scheme.kind is not Kind.REED_SOLOMON:
         return 2 * length

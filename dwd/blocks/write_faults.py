@@ -66,7 +66,10 @@ class WriteFaults:
 
 
 class NoPlacement(Busy):
-    """There are not enough separate devices for the fragments. `refusers` lists those that refused, and why."""
+    """There are too few distinct devices for a block's fragments.
+
+    `refusers` maps each device that refused a fragment to the reason.
+    """
 
     def __init__(self, scheme: str, refusers: Mapping[DeviceId, WriteFault]) -> None:
         super().__init__(NO_PLACEMENT, f"not enough devices for all fragments of a {scheme} block")

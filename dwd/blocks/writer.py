@@ -51,7 +51,7 @@ ATTEMPTS_MAX = 4
 LOOK_SECONDS = 1.0
 """How often a write checks that its pending devices are still up."""
 SILENT_FACTOR = 4.0
-"""A destination without a replacement may take this many times as long as the slowest of the others."""
+"""A slow device that has no replacement may take this many times as long as the slowest successful fragment write."""
 
 _HANDOFFS = metrics.counter(
     "dwd.blocks.handoffs",
@@ -182,18 +182,18 @@ class _BlockWrite:
                 if device is not None:
                     self._send(index, device, deadline)
             while not self._is_done():
-                await self._step(deadline)
+                await self._wait_and_hedge(deadline)
         except BaseException:
-            self._abandon(keep_intended=False)
+            self._abandon_requests(keep_intended=False)
             raise
-        self._abandon(keep_intended=True)
+        self._abandon_requests(keep_intended=True)
         return self._build_row()
 
     def _is_done(self) -> bool:
         return all(device is None or index in self._stored for index, device in enumerate(self._places))
 
     def _assign_devices(self) -> None:
-        """Assigns each fragment to its own device if possible, or else to one that has no other fragment."""
+        """Assigns each fragment to its layout device if possible, or else to a device with no other fragment."""
         willing = self.terms.willing
         self._places = [
             device if device is not None and willing(device) else None
@@ -206,7 +206,7 @@ class _BlockWrite:
                 self._places[index] = self._find_substitute(index)
         self._require_tolerance()
 
-    async def _step(self, deadline: float) -> None:
+    async def _wait_and_hedge(self, deadline: float) -> None:
         now = self.writer.clock.monotonic()
         if now >= deadline:
             raise DeadlineExceeded("blocks.deadline", "the block could not be stored in time")
@@ -233,7 +233,7 @@ class _BlockWrite:
                 self.writer.latencies.record_abandoned(sent.device)
                 self._refusers[sent.device] = WriteFault.SILENT
                 if not any(s.index == sent.index for s in self._active.requests.values()):
-                    self._replace(sent.index, deadline)
+                    self._resend_fragment(sent.index, deadline)
 
     def _record_response(self, sent: _Sent, answer: asyncio.Future[None], at: float, deadline: float) -> None:
         latencies = self.writer.latencies
@@ -254,7 +254,7 @@ class _BlockWrite:
             raise error
         self._exclude(sent.device, WriteFault.FULL if isinstance(error, NoSpace) else WriteFault.FAILED, error)
         if sent.index not in self._stored and not any(s.index == sent.index for s in self._active.requests.values()):
-            self._replace(sent.index, deadline, error)
+            self._resend_fragment(sent.index, deadline, error)
 
     def _exclude(self, device: DeviceId, fault: WriteFault, error: DwError | None = None) -> None:
         """Excludes the device for this block. Later writes avoid it only if the device caused the error."""
@@ -262,8 +262,8 @@ class _BlockWrite:
         if not isinstance(error, (Busy, Conflict)):
             self.writer.note_fault(device, fault)
 
-    def _replace(self, index: int, deadline: float, error: DwError | None = None) -> None:
-        """Sends the fragment to another device. Raises NoPlacement, or the original error if that is just Busy."""
+    def _resend_fragment(self, index: int, deadline: float, error: DwError | None = None) -> None:
+        """Sends the fragment to a substitute. Raises NoPlacement, or `error` if it is Busy and no device is left."""
         replacement = self._find_substitute(index) if len(self._tried.get(index, ())) < ATTEMPTS_MAX else None
         if replacement is None and isinstance(error, Busy):
             raise error
@@ -282,7 +282,7 @@ class _BlockWrite:
                 answer.cancel()
 
     def _hedge(self, deadline: float) -> None:
-        """Sends slow fragments to a second device. Those without one get a limited time to finish."""
+        """Sends slow fragments to a second device. If none is available, the slow write gets limited extra time."""
         now = self.writer.clock.monotonic()
         slow = [sent for sent in self._active.requests.values() if sent.slow_at <= now]
         self._slow.update(sent.device for sent in slow)
@@ -290,7 +290,7 @@ class _BlockWrite:
             spare = self._find_substitute(sent.index, avoid=self._slow)
             if spare is not None and len(self._tried[sent.index]) < ATTEMPTS_MAX:
                 places = [spare if i == sent.index else d for i, d in enumerate(self._places)]
-                if self._is_tolerant(places, self._list_hedges(sent.index)):
+                if self._survives_another_loss(places, self._list_hedges(sent.index)):
                     sent.slow_at = deadline
                     self._send(sent.index, spare, deadline)
                     continue
@@ -301,7 +301,7 @@ class _BlockWrite:
                 sent.slow_at = deadline
             else:
                 self._exclude(sent.device, WriteFault.SILENT)
-                self._replace(sent.index, deadline)
+                self._resend_fragment(sent.index, deadline)
 
     def _send(self, index: int, device: DeviceId, deadline: float) -> None:
         writer, encoded = self.writer, self.encoded
@@ -331,7 +331,7 @@ class _BlockWrite:
         )
 
     def _list_hedges(self, besides: int) -> list[DeviceId]:
-        """Returns the devices of hedged writes in flight. Either write may win, so both devices count as taken."""
+        """Returns the devices of the hedges in flight. A hedge or its original may win, so both devices are taken."""
         pending = [s for s in self._active.requests.values() if s.index != besides and s.index not in self._stored]
         return [s.device for s in pending if s.device != self._places[s.index]]
 
@@ -339,9 +339,9 @@ class _BlockWrite:
         """Raises NoPlacement unless the current placement satisfies the write's rules."""
         missing = self._places.count(None)
         if missing and not (self.terms.short and missing <= self._count_unreachable()):
-            raise self._no_placement()
-        if not self._is_tolerant(self._places, self._list_hedges(-1)):
-            raise self._no_placement()
+            raise self._no_placement_error()
+        if not self._survives_another_loss(self._places, self._list_hedges(-1)):
+            raise self._no_placement_error()
 
     def _count_unreachable(self) -> int:
         writer, refusers = self.writer, self._refusers
@@ -350,7 +350,7 @@ class _BlockWrite:
             for d in self.layout.devices
         )
 
-    def _is_tolerant(self, places: Sequence[DeviceId | None], second: Sequence[DeviceId]) -> bool:
+    def _survives_another_loss(self, places: Sequence[DeviceId | None], second: Sequence[DeviceId]) -> bool:
         nodes = {device: view.node for device, view in self.writer.topology.devices().items()}
         every = [*places, *second]
         parity = self.encoded.profile.parity
@@ -365,10 +365,10 @@ class _BlockWrite:
         )
         return survives_domain_loss(places, domains, self.encoded.profile.parity)
 
-    def _no_placement(self) -> NoPlacement:
+    def _no_placement_error(self) -> NoPlacement:
         return NoPlacement(self.encoded.profile.scheme, self._refusers)
 
-    def _abandon(self, *, keep_intended: bool) -> None:
+    def _abandon_requests(self, *, keep_intended: bool) -> None:
         """Cancels the requests in flight, and records the unreferenced fragments that they may leave."""
         for answer, sent in self._active.requests.items():
             answer.cancel()

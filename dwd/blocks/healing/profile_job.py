@@ -127,7 +127,7 @@ class ProfileKind:
         return JobPlan(
             steps=(SET, TELL, STORE) if convert else (SET, TELL),
             lines=(
-                f"bucket {row.name}: change from {_describe_policy(row.policy, before)} to {_describe_policy(policy, after)}",
+                f"bucket {row.name}: change from {_summarize(row.policy, before)} to {_summarize(policy, after)}",
                 *(f"  {reason}" for reason in after.reasons),
                 f"storage overhead: {before.profile.overhead:.2f}x now, {after.profile.overhead:.2f}x afterwards",
                 f"failures tolerated: {now} now, {afterwards} afterwards",
@@ -362,7 +362,7 @@ def _format_policy(policy: Policy) -> str:
     return ", ".join(words) + (", with fallback" if policy.allow_fallback else "")
 
 
-def _describe_policy(policy: Policy, choice: Choice) -> str:
+def _summarize(policy: Policy, choice: Choice) -> str:
     words = _format_policy(policy)
     return words if choice.profile.scheme == policy.profile else f"{words} ({choice.profile.scheme})"
 

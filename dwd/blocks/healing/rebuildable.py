@@ -106,7 +106,7 @@ class RebuildCheck:
         return any(count.profile == profile for count in answer.counts)
 
     async def _would_lose_degraded_block(self, group: GroupId) -> bool:
-        """Checks the blocks that have missing fragments, or fragments on substitutes."""
+        """Returns whether any block with missing fragments, or with fragments on substitutes, would be lost."""
         after = FROM_THE_START
         while True:
             page = await self.shards.read_group(group, RepairPage(after=after, limit=PAGE), deadline=self.deadline)

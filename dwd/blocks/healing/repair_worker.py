@@ -144,6 +144,7 @@ class RepairWorker:
             self._batches[self._tasks.spawn(self._heal(items), name="batch")] = (items[0].target, urgent)
 
     async def _heal(self, items: Sequence[Item]) -> None:
+        """Repairs one batch of queued blocks, and records each block's result."""
         began, retries = self._clock.monotonic(), self._queue.retries
         try:
             healed = await self._repair(items, began) if items[0].group in self._catalogue.groups() else []

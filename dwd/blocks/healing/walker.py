@@ -39,11 +39,11 @@ from dwd.runtime.worker import Progress
 
 PAGE = 512
 SMALL_SHARD_ROWS = 2 * PAGE
-"""A pass over this many rows takes only two steps, so its progress is not saved."""
+"""A shard with at most this many rows is scanned in two steps, so the scan's progress is not saved."""
 REFRESH_SECONDS = 60.0
 """The longest pause before a recount, once the work found by the last count is done."""
 QUEUE_LOW = QUEUE_MAX // 4
-"""Refilling the queue pauses while it has this many blocks of the same or a higher urgency."""
+"""A refill pauses while the queue holds this many blocks that are at least as urgent as the blocks to add."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -111,7 +111,10 @@ class Walker:
         return HealthCounts(degraded=total.degraded, at_risk=total.at_risk)
 
     def sum_counts(self) -> WalkCounts:
-        """Sums the latest counts of all shards led here. Single-copy blocks awaiting conversion count as at risk."""
+        """Sums the latest counts of all shards that this node leads.
+
+        Single-copy blocks that await conversion count as at risk.
+        """
         walks = self._list_counted()
         total = sum_walk_counts(walk.counting for walk in walks)
         for walk in walks:
@@ -165,7 +168,7 @@ class Walker:
         return reports
 
     def list_uncounted_shards(self) -> tuple[GroupId, ...]:
-        """Returns the shards led here that `sum_counts` omits, because their first count has not finished."""
+        """Returns the shards that this node leads but has not finished counting once. `sum_counts` omits them."""
         return tuple(group for group in self._catalogue.groups() if self._get_counted(group) is None)
 
     def get_scan_progress(self) -> tuple[int, int]:
@@ -185,7 +188,7 @@ class Walker:
             walk.counting.record_repair(stored, counted)
 
     def schedule_refill(self, group: GroupId) -> None:
-        """Schedules a refill for the shard, after the caller dropped a block that it took from the queue."""
+        """Schedules a scan that queues the shard's repairs again. Call it after dropping a block from the queue."""
         self._queue.overflowed.setdefault(group, set()).update(Urgency)
 
     def assess(self, row: StoredBlock) -> BlockNeeds | None:
@@ -209,12 +212,20 @@ class Walker:
         for shard in self._shards.values():
             if self._inventory is not None:
                 await self._inventory.refresh(shard.group)
-            for step in (self._step_count, self._step_marked, self._step_refill, self._step_presence):
+            for step in (
+                self._advance_count,
+                self._advance_marked_scan,
+                self._advance_refill,
+                self._advance_presence_scan,
+            ):
                 busy |= await step(shard, world)
         return Progress.BUSY if busy else Progress.IDLE
 
-    async def _step_count(self, shard: _Shard, world: ClusterState) -> bool:
-        """Scans one page if the pass is due. Like the other steps, it returns whether to continue at once."""
+    async def _advance_count(self, shard: _Shard, world: ClusterState) -> bool:
+        """Scans one page of the counting pass, if that pass is due.
+
+        Like the methods for the other passes, it returns whether the worker should continue at once.
+        """
         if shard.count is not None and shard.count.world != world:
             # The outdated pass goes on as a refill, or a flapping node would keep repair from the last rows.
             shard.count.asking = {}
@@ -262,7 +273,7 @@ class Walker:
             return True
         return any(use.epoch < world.epoch and use.blocks for use in (await self._read_counts(shard)).epochs)
 
-    async def _step_marked(self, shard: _Shard, world: ClusterState) -> bool:
+    async def _advance_marked_scan(self, shard: _Shard, world: ClusterState) -> bool:
         count, position = shard.count or shard.counted, self._catalogue.position(shard.group)
         if shard.marked is None:
             if count is None or not count.full or position in {count.position, shard.marked_position}:
@@ -279,8 +290,11 @@ class Walker:
         shard.marked_rest_until = now + (REST_SHARE * (now - walk.began) if walk.after else 0.0)
         return False
 
-    async def _step_refill(self, shard: _Shard, world: ClusterState) -> bool:
-        """Requeues overflowed blocks one urgency at a time, so a long rebuild reads each row only a few times."""
+    async def _advance_refill(self, shard: _Shard, world: ClusterState) -> bool:
+        """Scans one page to queue the blocks that did not fit into the repair queue earlier.
+
+        Each pass handles one urgency, so a long rebuild reads each row only a few times.
+        """
         walk, overflowed = shard.refill, self._queue.overflowed.setdefault(shard.group, set())
         if walk is not None and walk.urgency is not None and overflowed and min(overflowed) < walk.urgency:
             overflowed.add(walk.urgency)
@@ -298,7 +312,7 @@ class Walker:
             shard.refill = None
         return True
 
-    async def _step_presence(self, shard: _Shard, world: ClusterState) -> bool:
+    async def _advance_presence_scan(self, shard: _Shard, world: ClusterState) -> bool:
         if shard.presence is None and self._presence.due(shard.group) and not await self._is_small(shard):
             shard.presence = await self._presence_passes.resume(self._create_walk(shard, world))
         if (walk := shard.presence) is None:

@@ -29,7 +29,10 @@ ESTIMATED_ROW_BYTES = 64
 
 
 class BlockIds:
-    """The packed IDs of a page of blocks. IDs sort by age, so their bounds rule out most pages without a search."""
+    """The packed IDs of a page of blocks.
+
+    IDs sort by age, so a page's lowest and highest ID rule out most lookups without a search.
+    """
 
     def __init__(self, extents: Sequence[PlacedBlock]) -> None:
         ids = [placed.owned.stored.block for placed in extents]
@@ -78,8 +81,10 @@ class BlockList:
         return any(len(change.parents) > 1 and any(map(self.is_in, change.parents)) for change in reshardings)
 
     def is_in(self, shard: GroupId) -> bool:
-        """Returns whether the shard may hold this list. An unknown shard may, since a recent split could have created
-        it.
+        """Returns whether the shard may hold this list.
+
+        The result is True for a shard that this node does not know, because a recent split could have created that
+        shard.
         """
         owner = self._meta.view.group_of(self._query.bucket, self._query.key)
         return shard == owner or shard not in self._meta.shards()
@@ -89,7 +94,10 @@ class BlockList:
         return {block for page in self._pages for block in page.ids.select(sorted_ids)}
 
     async def read_page(self, position: int) -> BlocksAnswer:
-        """Returns a page that includes this byte, from the shard if it is not loaded. Raises as the shard does."""
+        """Returns the page of blocks that includes the object's byte at `position`.
+
+        A page that is not loaded yet is read from the shard, and the errors of that read propagate.
+        """
         index = bisect_right(self._pages, position, key=lambda page: page.end)
         if index < len(self._pages):
             # nosemgrep: unbounded-read - this process compressed the page, in `load`

@@ -15,7 +15,7 @@ from dwd.blocks.pins.messages import PinAnswer, PinQuery, merge_answers
 from dwd.runtime.concurrency import map_concurrent
 
 SILENCE_SECONDS = 300.0
-"""A node that fails for this long is assumed to have no pins, because reads stop retrying by then.
+"""A node that fails to answer for this long is assumed to have no pins, because reads stop retrying by then.
 
 Until then it may have pinned anything, so a dead node delays collection, drains and resharding by this much.
 """
@@ -80,12 +80,12 @@ class ClusterPins:
         except VersionRefused:  # release 1.2 has no pins
             answer = PinAnswer()
         except DwError as error:
-            return PinAnswer() if query.checks_space or self._note_failure(node, contact, error) else None
+            return PinAnswer() if query.checks_space or self._record_failure(node, contact, error) else None
         contact.first_failed = contact.last_failed = -math.inf
         contact.is_skipped = False
         return answer
 
-    def _note_failure(self, node: NodeId, contact: _Contact, error: DwError) -> bool:
+    def _record_failure(self, node: NodeId, contact: _Contact, error: DwError) -> bool:
         """Records a failure, and returns whether to proceed without the node."""
         now = self._clock.monotonic()
         if now > contact.last_failed + FORGET_SECONDS:

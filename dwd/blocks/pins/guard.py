@@ -17,7 +17,10 @@ from dwd.blocks.pins.registry import SHARE_SECONDS
 from dwd.meta.core.shard.rows import GcRow
 
 PIN_SECONDS_MAX = ORPHAN_GRACE_SECONDS / 2 + SHARE_SECONDS
-"""Allows every read 12 hours. Orphan sweeps ignore pins, but wait for most of their grace period."""
+"""The longest time that a pin keeps a deleted block, which allows every read 12 hours.
+
+Orphan sweeps ignore pins, but delete nothing until most of their grace period has passed.
+"""
 DRAIN_WAIT_SECONDS_MAX = 300.0
 SPACE_SECONDS = 5.0
 """How long the list of nearly full devices is reused."""
@@ -36,7 +39,10 @@ class PinGuard:
     async def find_kept(
         self, rows: Sequence[GcRow], devices_of: Callable[[StoredBlock], Iterable[DeviceId]]
     ) -> set[BlockId]:
-        """Returns the blocks that must not be deleted yet. While the pins are unknown, all count as pinned."""
+        """Returns the blocks that must not be deleted yet. If the pins cannot be queried, every block counts as pinned.
+
+        A pin is ignored after PIN_SECONDS_MAX, or if the block is on a nearly full device.
+        """
         blocks = tuple(row.stored.block for row in rows)
         try:
             pinned = set((await self._ask(PinQuery(blocks=blocks))).pinned)
@@ -54,7 +60,10 @@ class PinGuard:
         return pinned - overdue - on_full_devices
 
     async def may_drain(self, shard: GroupId) -> bool:
-        """Returns whether the shard may remove deleted objects' block lists, which running reads must load first."""
+        """Returns whether the shard may remove the block lists of deleted objects.
+
+        Running reads must first load the lists that they need.
+        """
         try:
             must_wait = (await self._ask(PinQuery(draining_shards=(shard,)))).is_loading
         except DwError:

@@ -16,9 +16,9 @@ class PinQuery:
     blocks: tuple[BlockId, ...] = ()
     """The blocks to check for pins."""
     disposed_buckets: tuple[str, ...] = ()
-    """Reads of these buckets first give up their pins on `blocks`."""
+    """Before the query is answered, running reads of these buckets release their pins on `blocks`."""
     draining_shards: tuple[GroupId, ...] = ()
-    """These shards are about to remove the block lists of deleted objects, so reads must load theirs now."""
+    """The shards that are about to remove deleted objects' block lists. Running reads must load their lists now."""
     checks_space: bool = False
 
 

@@ -29,14 +29,18 @@ from dwd.runtime.tasks import Tasks
 LIST_BYTES_MAX = 256 * MIB
 """The memory limit for a process's block lists. At the limit, a read that needs a new list is refused upfront."""
 SHARE_SECONDS = 600.0
-"""A new read does not share an older list, whose blocks may have been re-encoded long ago."""
+"""A new read does not share a block list older than this, because the blocks may have been re-encoded since."""
 LOAD_WAIT_SECONDS = 1.0
 
 _log = structlog.get_logger("dwd.blocks")
 
 
 class Pin:
-    """A context manager that pins a read's blocks: those returned with the row, and the `rest` of a long list."""
+    """A context manager that pins the blocks of one read.
+
+    It pins the blocks that came with the object's row. For a large object, it also pins the remaining blocks, which
+    `rest` lists.
+    """
 
     rest: BlockList | None = None
     _ids: BlockIds | None = None
@@ -55,11 +59,11 @@ class Pin:
             self._registry.close_list(self.rest)
 
     def reads_from(self, bucket: str) -> bool:
-        """Returns whether the object is in the bucket, or shares its blocks."""
+        """Returns whether the object being read is in the bucket, or uses blocks that the bucket owns."""
         return bucket == self.bucket or any(placed.owned.bucket == bucket for placed in self._extents)
 
     def select(self, sorted_ids: Sequence[BlockId], in_rest: set[BlockId]) -> set[BlockId]:
-        """Returns the given IDs that this read pins. `in_rest` are the ones found in `rest`."""
+        """Returns the IDs in `sorted_ids` that this read pins. `in_rest` holds the IDs already found in `rest`."""
         if self._ids is None:
             self._ids = BlockIds(self._extents)
         return (self._ids.select(sorted_ids) | in_rest) - (self._disposed or set())
@@ -79,7 +83,7 @@ class PinRegistry:
         self.active: set[Pin] = set()
         self.workers: set[AskPins] = set()
         self.ask_cluster: AskPins = self.answer
-        """Queries all nodes. Until the daemon sets it, it queries only this registry."""
+        """The function that queries all nodes' pins. Until the daemon replaces it, only this registry is queried."""
         self._lists: dict[int, list[BlockList]] = {}
         self._loads: dict[BlockList, asyncio.Task[None]] = {}
 
@@ -119,9 +123,9 @@ class PinRegistry:
 
     async def answer(self, query: PinQuery) -> PinAnswer:
         """Returns the pins of this process and its workers. Raises DwError if a worker does not respond."""
-        return merge_answers(await map_concurrent([self._answer_here, *self.workers], lambda ask: ask(query)))
+        return merge_answers(await map_concurrent([self._report_local_pins, *self.workers], lambda ask: ask(query)))
 
-    async def _answer_here(self, query: PinQuery) -> PinAnswer:
+    async def _report_local_pins(self, query: PinQuery) -> PinAnswer:
         is_loading = not await self._load_lists(query.draining_shards)
         return PinAnswer(pinned=self._find_pinned(query) if query.blocks else (), is_loading=is_loading)
 

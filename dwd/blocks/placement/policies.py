@@ -41,7 +41,10 @@ def choose_for_layout(policy: Policy, layout: Layout, stored: Stored) -> Choice:
 
 
 def predict_conversions(loads: Collection[Load], after: Layout) -> tuple[Load, ...]:
-    """Returns the loads, each with the profile to which `auto` converts it on the new layout."""
+    """Returns `loads` (stored bytes by profile), with `converted` set to the profile that `auto` will convert to.
+
+    The prediction is for the new layout `after`.
+    """
     domains = layout_domains(after)
 
     def predict(load: Load) -> Load:

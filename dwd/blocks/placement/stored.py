@@ -29,7 +29,10 @@ BUCKETS_PER_PAGE = 500
 
 
 async def read_holdings(meta: MetaClient, group: GroupId, *, deadline: float) -> list[Holding]:
-    """Returns a shard's block counts by bucket and scheme, without remote tiers. Raises as `read_loads`."""
+    """Returns a shard's block counts by bucket and scheme, without remote tiers.
+
+    Raises Unavailable or DeadlineExceeded.
+    """
     holdings, more = list[Holding](), True
     while more:
         query = GetHoldings(bucket=EVERY_BUCKET, limit=BUCKETS_PER_PAGE, after=holdings[-1].bucket if holdings else "")
@@ -74,7 +77,7 @@ async def stored_by_profile(meta: MetaClient, layout: Layout, *, deadline: float
 
 
 def make_empty_load(policy: Policy, layout: Layout, settings: Stored) -> Load:
-    """Returns a load without data for the profile that new blocks of the policy get."""
+    """Returns a `Load` of zero bytes, with the profile that the policy gives to new blocks."""
     auto = replace(policy, tier=policy.tier or TIER.of(settings)) if is_auto(policy) else None
     return Load(profile=choose_for_layout(policy, layout, settings).profile, data_bytes=0, auto=auto)
 

@@ -43,7 +43,7 @@ class DeviceView:
     spared_until_ms: int = 0
     """The end of its node's maintenance window. Until then, being down does not trigger a rebuild."""
     writable: bool = True
-    """Takes new fragments while it is UP: it is neither draining nor read-only."""
+    """Whether the device accepts new fragments while it is up. False if it is draining or read-only."""
 
     @property
     def is_placeable(self) -> bool:

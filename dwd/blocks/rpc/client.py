@@ -47,7 +47,10 @@ INFLIGHT_BYTES_MAX = 64 * MIB
 BACKGROUND_BYTES_MAX = 16 * MIB
 """The limit on large background payloads in flight to or from one node."""
 DEVICE_SHARE = 2
-"""One device may use half of either budget, so that a hung device does not block the others on its node."""
+"""One device may use half of a node's client or background byte budget.
+
+A hung device therefore does not block the other devices on its node.
+"""
 STREAM_LIMITS = ClientLimits(
     waiting_max=2_000,
     queued_bytes_max=INFLIGHT_BYTES_MAX + 4 * MIB,
@@ -85,7 +88,7 @@ class FragmentClient(ABC):
         self._inflight: dict[tuple[NodeId, StreamSet], ByteBudget] = {}
 
     def put(self, node: NodeId, fragment: PutFragment, *, deadline: float) -> Awaitable[None]:
-        request = wire.encode_put_request(fragment, self._left_ms(deadline))
+        request = wire.encode_put_request(fragment, self._compute_timeout_ms(deadline))
         bulk = len(fragment.content)
         traced = _Traced.start_span("write", node, fragment.device)
         return self._send(
@@ -103,7 +106,7 @@ class FragmentClient(ABC):
         deadline: float,
         purpose: Purpose = Purpose.CLIENT,
     ) -> Awaitable[Fetched]:
-        request = wire.encode_get_request(device, key, offset, length, self._left_ms(deadline), purpose)
+        request = wire.encode_get_request(device, key, offset, length, self._compute_timeout_ms(deadline), purpose)
         bulk = min(length, BLOCK_BYTES)
         if traced := _Traced.start_span("read", node, device):
             request = wire.mark_traced(request)
@@ -112,25 +115,26 @@ class FragmentClient(ABC):
         )
 
     async def delete(self, node: NodeId, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
-        request = wire.encode_delete_request(device, keys, self._left_ms(deadline))
+        request = wire.encode_delete_request(device, keys, self._compute_timeout_ms(deadline))
         await self._send(node, device, request, _decode_empty, deadline, Purpose.REPAIR)
 
     async def delete_copies(
         self, node: NodeId, device: DeviceId, copies: Sequence[CopyKey], *, deadline: float
     ) -> None:
-        request = wire.encode_copies_request(device, copies, self._left_ms(deadline))
+        request = wire.encode_copies_request(device, copies, self._compute_timeout_ms(deadline))
         await self._send(node, device, request, _decode_empty, deadline, Purpose.REPAIR)
 
     async def delete_leftovers(
         self, node: NodeId, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float
     ) -> None:
-        request = wire.encode_leftovers_request(device, keys, self._left_ms(deadline))
+        request = wire.encode_leftovers_request(device, keys, self._compute_timeout_ms(deadline))
         await self._send(node, device, request, _decode_empty, deadline, Purpose.REPAIR)
 
     async def held(
         self, node: NodeId, device: DeviceId, blocks: Sequence[BlockId], *, verify: bool, deadline: float
     ) -> tuple[HeldFragment, ...]:
-        request = wire.encode_held_request(device, blocks, self._left_ms(deadline), verify=verify)
+        """Returns the fragments of these blocks that the device holds."""
+        request = wire.encode_held_request(device, blocks, self._compute_timeout_ms(deadline), verify=verify)
         size_max = wire.held_bytes_max(len(blocks))
         return await self._send(
             node, device, request, wire.decode_held_response, deadline, Purpose.REPAIR, answer_bytes=size_max
@@ -139,7 +143,7 @@ class FragmentClient(ABC):
     async def purge(
         self, node: NodeId, device: DeviceId, order: int, buckets: frozenset[str], *, deadline: float
     ) -> int:
-        request = wire.encode_purge_request(device, order, buckets, self._left_ms(deadline))
+        request = wire.encode_purge_request(device, order, buckets, self._compute_timeout_ms(deadline))
         return await self._send(node, device, request, wire.decode_purge_response, deadline, Purpose.REPAIR)
 
     @abstractmethod
@@ -204,7 +208,7 @@ class FragmentClient(ABC):
             )
         return budget
 
-    def _left_ms(self, deadline: float) -> int:
+    def _compute_timeout_ms(self, deadline: float) -> int:
         left = int((deadline - self._clock.monotonic()) * 1000)
         if left <= 0:
             raise DeadlineExceeded("blocks.deadline", "deadline exceeded before the node was contacted")

@@ -34,7 +34,7 @@ from dwd.runtime.tasks import Tasks
 RECEIVED_BYTES_MAX = 192 * MIB
 """The limit on client request bytes in progress, over all peers. Further requests get Busy."""
 BACKGROUND_BYTES_MAX = 32 * MIB
-"""The limit on repair bytes being written, over all peers. At the limit, their streams are not read."""
+"""The limit on repair bytes being written, over all peers. At the limit, the repair streams are not read."""
 STREAM_LIMITS = ServerLimits(requests_max=2_048, window_bytes=64 * MIB)
 """The per-stream limits on running requests and on unsent response bytes."""
 
@@ -139,12 +139,14 @@ class _Requests:
         self._serves_clients = False
 
     def answer_bytes(self, request: memoryview) -> int:
+        """Returns the maximum content size of the response to this request."""
         return wire.answer_bytes(request)
 
     def size(self, answer: Pieces) -> int:
         return size_of(answer)
 
     def refusal(self, request: memoryview, error: Exception) -> Pieces:
+        """Encodes the error response to a failed request. Unexpected errors are also logged."""
         if isinstance(error, (struct.error, IndexError)):
             return wire.error_response(InvalidArgument("blocks.request", "a fragment request is truncated"))
         if isinstance(error, DwError) and not isinstance(error, InvariantViolation):
@@ -153,6 +155,7 @@ class _Requests:
         return wire.error_response(StorageFailed("blocks.request_failed", "the request failed unexpectedly"))
 
     def too_many(self) -> DwError:
+        """Returns the error for a request that exceeds the stream's limit on running requests."""
         return Busy("blocks.stream_full", "too many requests")
 
     def handle(self, calls: Sequence[Request], stream: Stream) -> Awaitable[None] | None:
@@ -166,7 +169,7 @@ class _Requests:
                         group = puts.setdefault((fragment.device, fragment.purpose), [])
                         group.append(_Put(call, fragment, request.left_ms))
                     case wire.Op.GET:
-                        self._get(call, request, stream)
+                        self._serve_read(call, request, stream)
                     case _:
                         stream.respond_in_task(call, partial(self._server.answer, request, call.size))
             except (DwError, struct.error) as error:
@@ -180,7 +183,7 @@ class _Requests:
                 repairs.append(group)
         return self._start_repairs(repairs, stream) if repairs else None
 
-    def _get(self, call: Request, request: wire.Request, stream: Stream) -> None:
+    def _serve_read(self, call: Request, request: wire.Request, stream: Stream) -> None:
         """Answers a client read immediately if it is in the page cache, and otherwise starts a task."""
         key, offset, length, purpose = wire.decode_get(request)
         if purpose is Purpose.CLIENT:

@@ -25,18 +25,18 @@ class FragmentServer(FragmentHandler):
     def add_to(self, server: RpcServer, bulk: BulkListener | None = None, pass_on: PassOn | None = None) -> None:
         """Registers the service before the server starts. With `bulk` it offers bulk sockets too."""
         methods: dict[str, grpc.RpcMethodHandler[Any, Any]]
-        methods = {"Exchange": grpc.stream_stream_rpc_method_handler(self._exchange)}
+        methods = {"Exchange": grpc.stream_stream_rpc_method_handler(self._serve_exchange)}
         if bulk is not None:
 
-            async def offer(_: object, context: Context) -> None:
+            async def offer_bulk_socket(_: object, context: Context) -> None:
                 device = next((str(value) for key, value in context.invocation_metadata() or () if key == PART), "")
                 if pass_on is not None and device:
                     await pass_on(DeviceId(parse_hex_id(device)), bulk, context)
                 else:
                     await bulk.serve(context, self.serve, has_parts=pass_on is not None)
 
-            methods[bulk.mode.method("Lane")] = grpc.stream_stream_rpc_method_handler(offer)
+            methods[bulk.mode.method("Lane")] = grpc.stream_stream_rpc_method_handler(offer_bulk_socket)
         server.add_generic(wire.SERVICE, methods)
 
-    async def _exchange(self, _: object, context: Context) -> None:
+    async def _serve_exchange(self, _: object, context: Context) -> None:
         await self.serve(GrpcServed[Buffer](context))

@@ -1,4 +1,5 @@
-"""Encodes fragment requests and responses. It avoids protobuf, whose parsers copy every payload.
+"""Encodes fragment requests and responses in a custom binary format. Protobuf is not used, because its parsers copy
+every payload.
 
 Service dwd.blocks.v1.Fragments, identity serializers:
 
@@ -44,7 +45,10 @@ from dwd.runtime.files import Buffer
 SERVICE = "dwd.blocks.v1.Fragments"
 
 HELD_PER_BLOCK_MAX = 16
-"""The most fragments of one block expected on a device. A response that averages more is invalid."""
+"""The maximum number of fragments of one block that a device is expected to hold.
+
+A HELD response that lists more fragments per requested block, on average, is invalid.
+"""
 
 _REQUEST = struct.Struct(">BQI")
 _PUT = struct.Struct(">BQ16sBI")
@@ -104,15 +108,18 @@ def encode_delete_request(device: DeviceId, keys: Sequence[FragmentKey], left_ms
 
 
 def encode_leftovers_request(device: DeviceId, keys: Sequence[FragmentKey], left_ms: int) -> list[Buffer]:
+    """Encodes a request to delete the fragments that failed or hedged writes left on the device."""
     return [_REQUEST.pack(Op.LEFTOVERS, device, left_ms), encode_keys(keys)]
 
 
 def encode_copies_request(device: DeviceId, copies: Sequence[CopyKey], left_ms: int) -> list[Buffer]:
+    """Encodes a request to delete specific copies of fragments, identified by their copy ids."""
     packed = b"".join(_COPY.pack(c.key.block, c.key.index, c.copy) for c in copies)
     return [_REQUEST.pack(Op.COPIES, device, left_ms), packed]
 
 
 def encode_held_request(device: DeviceId, blocks: Sequence[BlockId], left_ms: int, *, verify: bool) -> list[Buffer]:
+    """Encodes a request to list the fragments of these blocks that the device holds."""
     return [_REQUEST.pack(Op.HELD, device, left_ms), b"\1" if verify else b"\0", *blocks]
 
 
@@ -121,7 +128,7 @@ def encode_purge_request(device: DeviceId, order: int, buckets: frozenset[str], 
 
 
 def decode_request(raw: Buffer) -> Request:
-    """Raises InvalidArgument."""
+    """Decodes the header that all requests share. Raises InvalidArgument if it is malformed."""
     try:
         op, device, left_ms = _REQUEST.unpack_from(raw)
         return Request(Op(op), DeviceId(device), left_ms, memoryview(raw)[_REQUEST.size :])
@@ -177,6 +184,7 @@ def _decode_purpose(code: int) -> Purpose:
 
 
 def decode_held(request: Request) -> tuple[list[BlockId], bool]:
+    """Decodes a request to list a device's fragments. Returns the blocks, and whether to verify the fragments."""
     raw = bytes(request.body[1:])
     blocks = [BlockId(raw[offset : offset + BLOCK_ID_BYTES]) for offset in range(0, len(raw), BLOCK_ID_BYTES)]
     return blocks, bool(request.body[0])

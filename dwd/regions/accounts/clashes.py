@@ -25,7 +25,7 @@ def is_clash(view: ControlView, other: Account) -> bool:
 
 
 def list_differing_settings(view: ControlView, other: Account) -> list[str]:
-    """Returns the names of the settings in which the bucket differs from this region's, including the owner."""
+    """Returns the settings, including the owner, in which `other` differs from the local bucket of that name."""
     both = (
         _extract_settings(view.replicated_bucket_state(other.name, view.shared_bucket_id(other.name))),
         _extract_settings(other.notes),
@@ -34,10 +34,11 @@ def list_differing_settings(view: ControlView, other: Account) -> list[str]:
 
 
 def plan_automatic_merge(view: ControlView, federation: Federation, other: Account) -> MergeBuckets | None:
-    """Returns the command to merge the buckets automatically, if this region created the newer one.
+    """Returns the command that merges two buckets of the same name, if this region created the newer bucket.
 
-    Both must have the same owner and settings, so nobody gains access. A bucket from before its cluster joined the
-    federation is excluded, because the shared name is accidental. Such a bucket is older than its identity.
+    Both buckets must have the same owner and settings, so that nobody gains access. A bucket that predates its
+    cluster's joining the federation is not merged, because the shared name is accidental. Such a bucket is recognized
+    by a creation time earlier than the timestamp in its federation-wide id.
     """
     name, own = other.name, federation.own
     local, row = view.shared_bucket_id(name), view.bucket(name)

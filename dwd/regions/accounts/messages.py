@@ -53,7 +53,7 @@ class AskAccounts(Ask[AccountsPage]):
 
 @frozen
 class KeyState:
-    """A named key without its material."""
+    """The state of a named encryption key, without the key material."""
 
     name: str
     enabled: bool = True
@@ -62,7 +62,10 @@ class KeyState:
 
 @frozen
 class KeyStates:
-    """A region's named encryption keys. `shared` is True once its active version replicates keys."""
+    """A region's named encryption keys.
+
+    `shared` is True once the region's active cluster version supports replicating keys.
+    """
 
     keys: tuple[KeyState, ...] = ()
     shared: bool = False
@@ -79,7 +82,10 @@ class AskKeyStates(Ask[KeyStates]):
 
 
 def describe_difference(key: KeyState, other: KeyState | None) -> tuple[str, str] | None:
-    """Describes how another region's key differs from `key`, with the command that fixes it there."""
+    """Describes how another region's key differs from `key`, or returns None if there is nothing to fix.
+
+    The result is the problem, and the command to run in the other region.
+    """
     if key.in_vault and not (other and other.in_vault):
         problem = "is not protected by Vault" if other else "is missing"
         return problem, f"dwctl keyring vault {key.name} ADDRESS --key MOUNT/NAME --secret-file FILE"

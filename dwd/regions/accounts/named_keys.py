@@ -1,4 +1,4 @@
-"""Delivers a changed named key to the other regions at once, and reports where it did not take effect."""
+"""Sends a changed named encryption key to the other regions at once, and reports where the change had no effect."""
 
 from __future__ import annotations
 
@@ -35,7 +35,10 @@ async def read_key_states(meta: MetaClient, *, deadline: float) -> KeyStates:
 
 
 async def deliver_key(meta: MetaClient, links: Links, name: str, *, deadline: float) -> list[str]:
-    """Sends the key to all data regions, and returns a warning for each that does not confirm the same state."""
+    """Sends the key to all regions that store objects.
+
+    Returns a warning for each region that does not confirm that its key has the same state.
+    """
     federation = meta.view.federation()
     if federation is None or federation.own.witness or not federation.peers():
         return []

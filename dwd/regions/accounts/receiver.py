@@ -1,4 +1,7 @@
-"""Merges the accounts that other regions send, and creates or deletes buckets accordingly."""
+"""Merges the accounts (users, access keys and buckets) that other regions send.
+
+It also creates and deletes local buckets to match the merged state.
+"""
 
 from __future__ import annotations
 
@@ -87,7 +90,7 @@ class AccountReceiver:
         if federation is None or not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
         await self._show_protections()
-        await self._share_earlier_keys()
+        await self._merge_pending_keys()
         failure = None
         for bucket in (await self._meta.read(SumAccounts(), deadline=self._new_deadline())).unsettled:
             try:
@@ -122,14 +125,20 @@ class AccountReceiver:
         return {bucket.name for bucket in unsettled if clashes.is_clash(view, bucket)} - ending
 
     async def _show_protections(self) -> None:
-        """Reapplies the protections that arrived before the control version that enforces them. Runs once."""
+        """Reapplies the bucket protections that arrived before the control group's version could enforce them.
+
+        The work is done only once, after that version becomes active.
+        """
         active = self._meta.version(CONTROL_GROUP) >= RECORDS_VERSION
         for account in self._meta.view.iter_unapplied_protections() if active and not self._protections_applied else ():
             await (self._merge(OfferedAccount(account=account)) if account else asyncio.sleep(0))
         self._protections_applied = active
 
-    async def _share_earlier_keys(self) -> None:
-        """Merges the named keys created or announced before the version that replicates them. Runs once."""
+    async def _merge_pending_keys(self) -> None:
+        """Merges the named keys that were created or announced before the cluster version could replicate keys.
+
+        The work is done only once, after that version becomes active.
+        """
         if not self._keys_shared and self._meta.version(CONTROL_GROUP) >= named_keys.VERSION:
             for account in self._meta.view.list_pending_key_accounts():
                 await self._merge(OfferedAccount(account=account))
@@ -173,13 +182,19 @@ class AccountReceiver:
         return AccountsDigest(digest=(await self._meta.read(SumAccounts(), deadline=self._new_deadline())).digest)
 
     async def _merge_page(self, page: Sequence[OfferedAccount]) -> None:
-        """Merges protections first, cluster-wide ones before all, so that no account takes effect without them."""
+        """Merges a page of accounts in an order that lets no account take effect without its protections.
+
+        Cluster-wide protections come first, then other protections and named keys, then all other accounts.
+        """
         for rank in range(3):
             if batch := [offered for offered in page if _merge_priority(offered.account.name) == rank]:
                 await for_each_concurrent(batch, self._merge, at_once=min(len(batch), MERGES_AT_ONCE))
 
     async def _merge(self, offered: OfferedAccount) -> None:
-        """Merges one account. An invalid or oversized account is logged and skipped, so the digests stay different."""
+        """Merges one account into the control state.
+
+        An invalid or oversized account is logged and skipped, so the two regions' digests stay different.
+        """
         account, sealed = offered.account, b""
         if len(encode_value(offered)) > ACCOUNT_BYTES_MAX:
             _log.error(

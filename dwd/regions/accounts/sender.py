@@ -1,4 +1,4 @@
-"""Sends changed accounts to every region that stores objects, revocations first.
+"""Sends changed accounts (users, access keys and buckets) to every region that stores objects, revocations first.
 
 Cursors are kept only in memory, and digests make that safe. A new leader sends nothing to a region with an equal
 digest. It resends everything if the digests keep differing, for example after a region restarts on outdated disks.
@@ -77,7 +77,7 @@ class AccountSender:
         return Progress.IDLE
 
     async def is_equal(self, region: Region, *, deadline: float) -> bool:
-        """Returns whether the region has the same accounts as this one. Raises DwError where it does not answer."""
+        """Returns whether `region` has the same accounts as the local region. Raises DwError if it does not answer."""
         own = await self._meta.read(SumAccounts(), deadline=deadline)
         return own.digest == (await self._links.ask(region, OfferAccounts(), deadline=deadline)).digest
 
@@ -85,10 +85,12 @@ class AccountSender:
         follower.due = self._clock.monotonic() + COMPARE_SECONDS
         try:
             if not follower.cursors:
-                await self._compare(region, follower)
-            while await self._send(region, follower, revoked=True) or await self._send(region, follower, revoked=False):
+                await self._compare_digests(region, follower)
+            while await self._send_page(region, follower, revoked=True) or await self._send_page(
+                region, follower, revoked=False
+            ):
                 continue
-            await self._compare(region, follower)
+            await self._compare_digests(region, follower)
         except InvariantViolation:
             raise
         except DwError as error:
@@ -99,8 +101,8 @@ class AccountSender:
             follower.pause_seconds = 0.0
             self._wake()
 
-    async def _send(self, region: Region, follower: _Follower, *, revoked: bool) -> bool:
-        """Sends a page. Returns whether there are more."""
+    async def _send_page(self, region: Region, follower: _Follower, *, revoked: bool) -> bool:
+        """Sends the next page of changed accounts to the region. Returns whether more pages follow."""
         deadline = self._clock.monotonic() + ASK_SECONDS
         page = await self._answer(region, AskAccounts(after=follower.cursors.get(revoked, Stamp(0)), revoked=revoked))
         if page.accounts:
@@ -116,7 +118,7 @@ class AccountSender:
         offered = tuple(map(self._build_offer, page.accounts, page.boxes))
         return AccountsPage(accounts=offered, until=page.until, more=page.more)
 
-    async def _compare(self, region: Region, follower: _Follower) -> None:
+    async def _compare_digests(self, region: Region, follower: _Follower) -> None:
         deadline = self._clock.monotonic() + ASK_SECONDS
         own = await self._meta.read(SumAccounts(), deadline=deadline)
         digests = (own.digest, (await self._links.ask(region, OfferAccounts(), deadline=deadline)).digest)

@@ -33,7 +33,7 @@ Webhooks = Callable[[str], Webhook | None]
 
 
 def missing_hook_error(name: str) -> NotFound:
-    """Returns the error for a hook whose remote this region lacks."""
+    """Returns the error for a merge hook whose remote endpoint is not configured in this region."""
     return NotFound(
         "geo.hook_missing",
         f"this region has no remote for the merge hook {name[:64]!r}" if name else "the bucket has no merge hook",
@@ -83,7 +83,10 @@ async def merge_with_hook(
 
 
 def _require_merge(webhook: Webhook, answer: bytes, sides: Sequence[bytes]) -> None:
-    """Raises Conflict for a proxy's login page or compressed response, so that it cannot replace the object."""
+    """Raises Conflict if the hook's response looks like a proxy's login page or a compressed response.
+
+    Such a response must not replace the object. The format is accepted if one of the conflicting versions has it too.
+    """
     for form, start in _PROXY_FORMS.items():
         if start.match(answer) and not any(map(start.match, sides)):
             message = f"webhook {webhook.name} returned {form}, but neither version has that format"

@@ -69,7 +69,11 @@ async def page(meta: MetaClient, query: ConflictsPage, *, deadline: float) -> Co
 
 
 async def find(meta: MetaClient, bucket: str, key: str, dot: Stamp | None, *, deadline: float) -> ConflictRecord:
-    """Returns the record of the write `dot`, or the key's only record if None. Raises NotFound, InvalidArgument."""
+    """Returns the conflict record of the losing write whose identifier is `dot`.
+
+    If `dot` is None, returns the key's only record, and raises InvalidArgument if the key has several. Raises NotFound
+    if no record matches.
+    """
     query = ConflictsPage(bucket=bucket, after_key=key, after_dot=DISPLACED - 1 if dot is None else dot + 1, limit=2)
     answer = await meta.read_key(bucket, key, query, deadline=deadline)
     matches = [record for record in answer.records if record.key == key and dot in {None, record.loser.dot}]
@@ -104,7 +108,10 @@ def create_decryptor(context: Context, row: BucketRow, side: ObjectRow) -> Unsea
 
 
 async def open_side(context: Context, row: BucketRow, side: ObjectRow, length: int, *, deadline: float) -> Reader:
-    """Opens the first `length` bytes of one version. Raises Conflict if it changed, and `create_decryptor` errors."""
+    """Opens a reader for the first `length` bytes of one conflicting version.
+
+    Raises Conflict if the version has changed, and the errors of `create_decryptor`.
+    """
     unsealer, end = create_decryptor(context, row, side), min(length, side.size)
     query = GetObject(bucket=row.name, key=side.key, version=side.version, length=end, limit=BLOCKS_PER_LOOK)
     answer = await context.meta.read(query, deadline=deadline)

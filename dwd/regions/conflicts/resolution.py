@@ -56,10 +56,14 @@ class OpenConflict:
 
     async def keep_one(self, keep: Keep, *, deadline: float) -> None:
         """Keeps either the current or the conflicting version."""
-        await self._close(self._build_command(keep), deadline)
+        await self._commit_resolution(self._build_command(keep), deadline)
 
     async def keep_both(self, suffix: str, *, deadline: float) -> None:
-        """Moves the conflicting version to a new key. It copies no block, and re-encrypts only key-bound data."""
+        """Keeps both versions by moving the losing version to its key plus `suffix`.
+
+        No block is copied. Only the key envelope and inline data are re-encrypted, because they are bound to the
+        object's key.
+        """
         meta, bucket, loser = self.context.meta, self.row.name, self.record.loser_row
         key = loser.key + suffix
         NEW_KEY.check(key)
@@ -78,12 +82,15 @@ class OpenConflict:
                 sealer.open(inline, context=encryption_context(bucket, loser.key)),
                 context=encryption_context(bucket, key),
             )
-        await self._close(
+        await self._commit_resolution(
             replace(self._build_command(Keep.BOTH, suffix=suffix), inline=inline, sealing=sealing), deadline
         )
 
     async def keep_merged(self, data: bytes, like: ObjectRow, *, deadline: float) -> None:
-        """Replaces both versions with `data`, at most one block, using the headers and encryption of `like`."""
+        """Replaces both versions with `data`, which must fit in one block.
+
+        The new object takes its headers and encryption from the row `like`.
+        """
         context, row, key = self.context, self.row, self.record.key
         original, encryption = decode_headers(like.headers), object_encryption(like.sealing)
         headers = replace(inherit_headers(original), access=original.access, kms=original.kms)
@@ -99,10 +106,13 @@ class OpenConflict:
         command = replace(
             self._build_command(Keep.MERGED, headers=headers), merged=merged, inline=inline, sealing=sealing
         )
-        await upload.commit_or_discard(self._close(command, deadline))
+        await upload.commit_or_discard(self._commit_resolution(command, deadline))
 
     def _build_command(self, keep: Keep, *, suffix: str = "", headers: ObjectHeaders | None = None) -> CloseConflict:
-        """Builds the command. Its object lock derives from `headers`, by default the losing version's."""
+        """Builds the CloseConflict command.
+
+        The object lock is derived from the tags in `headers`, which default to the losing version's headers.
+        """
         tags = (headers or decode_headers(self.record.loser_row.headers)).tags
         return CloseConflict(
             bucket=self.row.name,
@@ -118,7 +128,7 @@ class OpenConflict:
             lock=lock_for(self.context, self.row, self.record.key + suffix, replace(DEFAULT, tags=tags)),
         )
 
-    async def _close(self, command: CloseConflict, deadline: float) -> Receipt:
+    async def _commit_resolution(self, command: CloseConflict, deadline: float) -> Receipt:
         room = await self.context.quotas.compute_shard_limit(self.row, command.key, resolving=True, deadline=deadline)
         try:
             receipt = await self.context.meta.keyed(replace(command, room=room), deadline=deadline)

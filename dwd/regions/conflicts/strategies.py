@@ -31,7 +31,10 @@ _VERSIONED = "versioning has since been enabled on the bucket"
 
 @frozen
 class Plan:
-    """Which version to keep and when. If `keep` is None, the record stays open. `words` is shown to operators."""
+    """Which version of a conflict to keep, and when.
+
+    If `keep` is None, the conflict stays open. `words` describes the plan to operators.
+    """
 
     keep: Keep | None = None
     due_unix_ms: int = 0
@@ -49,7 +52,10 @@ def resolver_region(charter: FederationConfig, settings: Replication) -> Region 
 def plan_for(  # noqa: PLR0911 - a table
     record: ConflictRecord, settings: Replication, charter: FederationConfig, versioning: Versioning
 ) -> Plan:
-    """Returns the plan of the bucket's strategy. Raises NotFound for a region not yet in the federation config."""
+    """Returns how and when the bucket's strategy resolves this conflict.
+
+    Raises NotFound for a region that is not yet in the federation config.
+    """
     if record.loser.is_unvoted:
         return Plan(words="needs an operator: it was written to outdated disks without a vote")
     if record.is_early:
@@ -66,7 +72,7 @@ def plan_for(  # noqa: PLR0911 - a table
         case Strategy.KEEP_ALL:
             if record.is_loser_deleted:
                 return Plan(words="needs an operator: it was deleted or has expired")
-            return _plan_unless(
+            return _plan_unless_blocked(
                 _CUSTOMER_KEY if needs_customer_key(record.loser_row) else "",
                 Keep.BOTH,
                 "will be stored under its own key",
@@ -74,10 +80,12 @@ def plan_for(  # noqa: PLR0911 - a table
         case Strategy.PRIORITY:
             if rival is None or not (record.is_current_overtaken or _outranks(record.loser, rival, charter)):
                 return expiry
-            return _plan_unless(_VERSIONED if versioned else "", Keep.LOSER, "will replace the winning version")
+            return _plan_unless_blocked(_VERSIONED if versioned else "", Keep.LOSER, "will replace the winning version")
         case Strategy.MERGE:
             obstacle = "the key has since been written or deleted" if rival is None else explain_merge_obstacle(record)
-            return _plan_unless(_VERSIONED if versioned else obstacle, Keep.MERGED, "will be sent to the merge hook")
+            return _plan_unless_blocked(
+                _VERSIONED if versioned else obstacle, Keep.MERGED, "will be sent to the merge hook"
+            )
         case _:
             assert_never(settings.strategy)
 
@@ -106,11 +114,14 @@ def writer_of(register: Register, charter: FederationConfig) -> Region:
     return charter.region_by_number(region_of(origin_of(register)))
 
 
-def _plan_unless(obstacle: str, keep: Keep, words: str) -> Plan:
+def _plan_unless_blocked(obstacle: str, keep: Keep, words: str) -> Plan:
     return Plan(words=f"needs an operator: {obstacle}") if obstacle else Plan(keep=keep, words=words)
 
 
 def _outranks(loser: Register, rival: Register, charter: FederationConfig) -> bool:
-    """Returns whether `loser` has priority. A retracted resolution ranks as its winner, which is thus restored."""
+    """Returns whether `loser` has a higher priority than `rival`.
+
+    A retracted resolution gets the rank of the version that it had chosen, so that version is restored.
+    """
     ours, theirs = ((writer_of(side, charter).priority, origin_of(side), not side.deleted) for side in (loser, rival))
     return ours > theirs

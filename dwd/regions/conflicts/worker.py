@@ -66,7 +66,10 @@ class Resolver:
         self._failed.clear()
 
     async def work(self) -> Progress:
-        """Processes one page. A round's last error is raised only at its end, so it blocks no other bucket."""
+        """Processes one page of conflict records.
+
+        The last error of a round is raised only when the round ends, so a failing bucket does not block other buckets.
+        """
         federation = self._meta.view.federation()
         if federation is None:
             return Progress.IDLE
@@ -123,7 +126,10 @@ class Resolver:
             self._round.append((group, replace(query, after_key=last.key, after_dot=last.loser.dot)))
 
     async def _resolve_if_due(self, case: OpenConflict, keep: Keep, due_unix_ms: int, config: FederationConfig) -> None:
-        """Resolves a record if it is due. Raises retryable errors, which the bucket's other records would hit too."""
+        """Resolves a conflict if its resolution is due.
+
+        Retryable errors are raised, because the bucket's other conflicts would fail in the same way.
+        """
         name = (case.row.name, case.record.key, case.record.loser.dot)
         retry_unix_ms, pause_ms = self._failed.get(name, (0, 0))
         if max(due_unix_ms, retry_unix_ms) > self._clock.unix_ms():

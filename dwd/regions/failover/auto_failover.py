@@ -27,7 +27,11 @@ class AutoFailover:
         self._parts = parts
         self._epoch = 0
         self._marks: dict[tuple[RegionId, RegionId], int] = {}
-        """The feed position that each (source, target) pair must reach before this region reopens in this epoch."""
+        """For each (source, target) pair of regions, the position in the change feed that replication must reach.
+
+        This region reopens only after all positions are reached. The positions are reset when the region's epoch
+        changes.
+        """
         self._proofs: dict[RegionId, SyncCheck] = {}
 
     async def work(self) -> Progress:
@@ -36,7 +40,7 @@ class AutoFailover:
         if federation is None or not parts.meta.leads(CONTROL_GROUP):
             return Progress.IDLE
         if federation.own.state is RegionState.FENCED:
-            await self._count(federation)
+            await self._record_measured_rpo(federation)
             await self._readmit_if_synced(federation)
         elif transitions.may_auto_fail_over(federation.charter, parts.clock.unix_ms()):
             matrix = await parts.read_health_matrix()
@@ -45,8 +49,8 @@ class AutoFailover:
                     await self._take_over(matrix, region)
         return Progress.IDLE
 
-    async def _count(self, federation: Federation) -> None:
-        """Replaces the failover's estimated RPO with a measured one, unless the senders have already resumed."""
+    async def _record_measured_rpo(self, federation: Federation) -> None:
+        """Replaces the failover's estimated RPO with a measured RPO, unless replication has already resumed."""
         parts, config = self._parts, federation.charter
         if (record := federation.find_unassessed_failover()) is None:
             return
@@ -57,10 +61,10 @@ class AutoFailover:
             await parts.change(lambda newest: transitions.record_data_loss(newest, record.name, risk))
 
     async def _readmit_if_synced(self, federation: Federation) -> None:
-        """Reopens this region once backlogs are empty and Merkle trees match. Only the trees reveal data that outdated
-        disks have lost.
+        """Reopens this fenced region once the replication backlogs are empty and the Merkle trees match.
 
-        It stays closed while another region refuses its changes, unless an operator waives that.
+        Only the trees reveal data that was lost by restarting on outdated disks. The region stays closed while another
+        region refuses its changes, unless an operator waives this condition.
         """
         parts, own = self._parts, federation.own
         if own.epoch != self._epoch:
@@ -105,9 +109,9 @@ class AutoFailover:
             risk=matrix.estimate_data_loss(lost, own),
         )
 
-        def amend(charter: FederationConfig) -> FederationConfig:
+        def fence_if_due(charter: FederationConfig) -> FederationConfig:
             due = transitions.may_auto_fail_over(charter, now) and charter.region_by_number(lost.number) == lost
             return transitions.fence(charter, record) if due else charter
 
-        if transitions.record_of(await self._parts.change(amend), record.name) is not None:
+        if transitions.record_of(await self._parts.change(fence_if_due), record.name) is not None:
             await self._parts.finish(record.name)

@@ -63,7 +63,10 @@ class FailoverContext:
         return Matrix(await self.paxos.federation(deadline=deadline), await self.prober.read_reports(deadline=deadline))
 
     async def describe_readiness(self, source: Region, target: Region, *, is_lost: bool = False) -> list[str]:
-        """Returns the readiness findings as text. They can change at any time, so plans list them as estimates."""
+        """Returns the readiness findings as text.
+
+        Findings can change at any time, so a job plan lists them among its estimates.
+        """
         return await self.readiness.describe(source, target, is_lost=is_lost) if self.readiness else []
 
     async def change(
@@ -73,7 +76,10 @@ class FailoverContext:
         return await self.paxos.change(amend, without=without, deadline=self.soon())
 
     async def finish(self, name: str, *, without: int = 0) -> Failover:
-        """Applies a switchover in the regions that it opens, and returns its record with the measured RTO."""
+        """Makes a failover take effect in the regions that it opens for writes.
+
+        Returns the failover's record, with the measured RTO.
+        """
         config = await self.read_config()
         record = transitions.require_not_canceled(config, name)
         source, target = config.region_by_number(record.source), config.region_by_number(record.target)
@@ -97,8 +103,9 @@ class FailoverContext:
     async def wait_for_lease_expiry(self, fenced: Region, lease_ms: int) -> None:
         """Waits until a fenced region can no longer acknowledge writes, even if it has not learned of the fence.
 
-        Regions that know of the fence do not renew its lease. The wait begins once too few regions are unaware to renew
-        it. Raises Unavailable until then.
+        A region that knows of the fence does not renew the fenced region's lease. So this first sends the config to the
+        other regions. Raises Unavailable if the regions that did not receive the config are enough to renew the lease.
+        Otherwise it waits for the lease to expire.
         """
         federation = await self.paxos.federation(deadline=self.soon())
         unaware: list[str] = []

@@ -55,7 +55,7 @@ class Isolation:
         return reason and f"{reason}, so it rejects writes"
 
     def _read_own_report(self, federation: Federation) -> RegionReport | None:
-        """Returns this region's report, or None if there is none or it comes from release 1.1 or earlier."""
+        """Returns this region's reachability report, or None if it is missing or from release 1.1 or earlier."""
         if (stored := self._view.region_reports()) is not self._decoded[0]:
             self._decoded = (stored, decode_value(Outlook, stored))
         report = self._decoded[1].find_report(federation.own.number)

@@ -40,7 +40,10 @@ class FailoverSpec:
     def build_record(
         self, manner: FailoverKind, *, name: str = "", by: str = "", reason: str = "", now: int = 0
     ) -> Failover:
-        """Builds the failover record for this spec. Planning uses an unnamed record to test a transition."""
+        """Builds the failover record for this spec.
+
+        Planning builds a record without a name, to check that the state transition would be allowed.
+        """
         return Failover(
             name=name, manner=manner, source=self.source, target=self.target, by=by, reason=reason, began_unix_ms=now
         )
@@ -92,7 +95,11 @@ def target_for(matrix: Matrix, source: Region, arguments: Mapping[str, str]) -> 
 def warn_of_unserved_buckets(
     charter: FederationConfig, source: Region, target: Region, unheld: Iterable[str] = ()
 ) -> tuple[str, ...]:
-    """Returns a warning about buckets that the target does not store, or strong buckets in which it has no vote."""
+    """Returns a warning about the source's buckets that the target cannot serve.
+
+    These are the buckets in `unheld`, which the target does not store, and the strongly consistent buckets in which the
+    target has no vote.
+    """
     names = sorted({*unheld, *charter.strong_buckets_only_in(source, but_not=target)})
     return (f"{target.name} cannot serve these buckets of {source.name}: {first_few(names)}",) if names else ()
 
@@ -122,7 +129,7 @@ def build_catch_up_hint(region: Region) -> str:
 
 
 def require_force(code: str, danger: str, advice: str, *, force: bool) -> str:
-    """Returns the danger as a warning. Raises SafetyRefused without `force`."""
+    """Raises SafetyRefused unless `force` is true. Otherwise returns `danger`, for use as a warning in the plan."""
     if not force:
         raise SafetyRefused(code, danger, hint=f"{advice}, or pass --force to accept the risk")
     return danger

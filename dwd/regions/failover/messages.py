@@ -25,9 +25,10 @@ class RegionStanding:
     """The responding region's replication status toward the requested target regions."""
 
     mark: int
-    """The requested feed position, or else a position after all current changes.
+    """The position in the change feed up to which the backlog was counted.
 
-    It is 0 while a bucket lacks a full feed.
+    It is the position in the request, or else a position after all current changes. It is 0 while some bucket's feed is
+    incomplete.
     """
     arrears: Arrears
     accounts_differ: bool
@@ -45,7 +46,10 @@ class RegionStanding:
 
 @frozen
 class AskStanding(Ask[RegionStanding]):
-    """Asks a region to apply the federation config (`charter`) to its shards and report its backlog to `towards`."""
+    """Asks a region to apply the federation config (`charter`) to its shards, and to report its replication backlog.
+
+    `towards` lists the destination regions whose backlog is counted.
+    """
 
     charter: bytes
     towards: tuple[RegionId, ...]
@@ -54,9 +58,15 @@ class AskStanding(Ask[RegionStanding]):
     without_parked: bool = False
     """Ignores the changes that need an operator: dead letters, and buckets whose names clash."""
     without_accounts: bool = False
-    """Skips the account comparison. That needs a reverse call, which can fail briefly after a region joins."""
+    """Skips comparing users, keys and buckets.
+
+    The comparison needs a call in the reverse direction, which can fail briefly after a region joins.
+    """
     check_disks: bool = False
-    """Fails with geo.old_disks while the region is catching up, or if a target proves that its disks are outdated."""
+    """If true, the request fails with geo.old_disks while the responding region is catching up.
+
+    It also fails if a target region proves that the responding region's disks are outdated.
+    """
     bucket: str = ""
     """Limits the backlog to this bucket. Release 1.1 ignores it and counts all buckets."""
 

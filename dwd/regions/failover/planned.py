@@ -90,11 +90,11 @@ class PlannedKind:
     async def run(self, job: RunningJob) -> None:
         record = await job_spec.new_record(self._parts, job, self._manner)
         if job.step_name == CATCH_UP:
-            await self._catch_up(job, record)
+            await self._wait_for_low_lag(job, record)
         elif job.step_name == STOP:
             await self._parts.change(lambda config: transitions.begin(config, record))
         elif job.step_name == DELIVER:
-            await self._deliver(job, record.name)
+            await self._wait_for_zero_lag(job, record.name)
         else:
             await self._parts.change(lambda config: transitions.switch(config, record.name))
 
@@ -104,6 +104,7 @@ class PlannedKind:
         job.conclude(f"{afterwards}; RTO {format_duration((record.rto_ms or 0) / 1000)}, RPO 0")
 
     async def cancelled(self, job: RunningJob) -> None:
+        """Cancels the failover and reopens the source, unless the clients have already been switched."""
         record = await job_spec.new_record(self._parts, job, self._manner)
         await self._parts.change(lambda config: transitions.cancel(config, record))
 
@@ -118,8 +119,11 @@ class PlannedKind:
             raise Conflict("failover.not_secondary", message, hint="see `dwctl failover history`")
         return config.region_by_number(target.successor), target
 
-    async def _catch_up(self, job: RunningJob, record: Failover) -> None:
-        """Waits until the lag is small or the initial backlog is delivered, since writes may never slow down."""
+    async def _wait_for_low_lag(self, job: RunningJob, record: Failover) -> None:
+        """Waits until the target's lag is small, or the backlog that existed at the start has been replicated.
+
+        The second condition is needed because clients may never slow their writes.
+        """
         mark = 0
         while True:
             config = await self._parts.read_config()
@@ -132,8 +136,12 @@ class PlannedKind:
             await job.report(blocker=behind or f"replication of {job_spec.describe_unreplicated(status)}")
             await job.wait(CATCH_UP_SECONDS)
 
-    async def _deliver(self, job: RunningJob, name: str) -> None:
-        """Waits for zero lag. Errors are retried so the source is never left closed, and a timeout reopens it."""
+    async def _wait_for_zero_lag(self, job: RunningJob, name: str) -> None:
+        """Waits until the target has all changes of the source, which is closed to writes.
+
+        Failed status requests are retried, so that an error never leaves the source closed. After CLOSED_MS_MAX, it
+        reopens the source and raises Conflict.
+        """
         mark = 0
         while True:
             config = await self._parts.read_config()

@@ -66,7 +66,7 @@ class Readiness:
 
 @frozen(kw_only=False)
 class _Response:
-    """A region's inventory. After an error, it is the last stored copy, or None."""
+    """A region's configuration inventory. If fetching it failed, `inventory` is the last stored copy, or None."""
 
     inventory: Inventory | None
     error_code: str = ""
@@ -86,7 +86,7 @@ class ReadinessMonitor:
         self._warnings: dict[str, int] = {}
         self.collect: Callable[[], Awaitable[Inventory]] | None = None
         """Collects this region's inventory. A higher layer sets it, because features own most configuration."""
-        links.serve(AskInventory, self._answer)
+        links.serve(AskInventory, self._serve_inventory)
 
     def export_gauge(self) -> Callable[[], None]:
         """Registers the warnings gauge, and returns a function that unregisters it."""
@@ -100,13 +100,16 @@ class ReadinessMonitor:
         return Progress.IDLE
 
     async def check(self, source: str = "", target: str = "", *, seconds: float = ASK_SECONDS) -> Readiness:
-        """Compares the named regions, or all. Raises NotFound, InvalidArgument, and as `MetaClient` does."""
+        """Checks whether `target` is ready to replace `source`. An empty name stands for every data region.
+
+        Raises NotFound, InvalidArgument, and the errors of `MetaClient`.
+        """
         matrix = await self._read_matrix()
         own, directions = matrix.federation.own, _select_directions(matrix.federation, source, target)
         if not directions:
             problem = "there is no second region that stores objects"
             return Readiness(findings=(Direction(own, own).report("state", problem, "dwctl region invite NAME"),))
-        responses = await self._ask_regions(matrix, directions, seconds)
+        responses = await self._fetch_inventories(matrix, directions, seconds)
         if not any(response.error_code for response in responses.values()):
             matrix = await self._wait_for_backlogs(matrix, directions, seconds / 2)
         report = self._compare(matrix, directions, responses)
@@ -116,13 +119,15 @@ class ReadinessMonitor:
         for region, response in responses.items():
             if region != own and response.inventory and not response.error_code:
                 with suppress(DwError):  # the findings hold without the copy, and the next check stores it
-                    await self._store(region, response.inventory)
+                    await self._store_inventory(region, response.inventory)
         return report
 
     async def describe(self, source: Region, target: Region, *, is_lost: bool) -> list[str]:
         """Returns the findings as lines for a failover plan. With `is_lost`, the source region is not contacted."""
         matrix, directions = await self._read_matrix(), [Direction(source, target)]
-        responses = await self._ask_regions(matrix, directions, HURRIED_ASK_SECONDS, source.name if is_lost else "")
+        responses = await self._fetch_inventories(
+            matrix, directions, HURRIED_ASK_SECONDS, source.name if is_lost else ""
+        )
         report = self._compare(matrix, directions, responses)
         lines = [
             f"{'not ready' if finding.is_warning else 'note'}: {finding.problem}; "
@@ -145,12 +150,12 @@ class ReadinessMonitor:
             matrix = await self._read_matrix()
         return matrix
 
-    async def _ask_regions(
+    async def _fetch_inventories(
         self, matrix: Matrix, directions: list[Direction], seconds: float, lost: str = ""
     ) -> dict[Region, _Response]:
         own = matrix.federation.own
 
-        async def ask(region: Region) -> _Response:
+        async def fetch_or_use_stored(region: Region) -> _Response:
             error_code = _NOT_ASKED if region.name == lost else "federation.unreachable"
             if region.number == own.number or region.name not in {lost, *matrix.list_unreachable()}:
                 try:
@@ -171,23 +176,23 @@ class ReadinessMonitor:
             return _Response(None, error_code)
 
         regions = list(dict.fromkeys(end for direction in directions for end in (direction.source, direction.target)))
-        return dict(zip(regions, await map_concurrent(regions, ask), strict=True))
+        return dict(zip(regions, await map_concurrent(regions, fetch_or_use_stored), strict=True))
 
     async def _fetch(self, region: Region, own: Region, seconds: float) -> Inventory:
         if region.number == own.number:
-            answer = await self._answer(own, AskInventory())
+            answer = await self._serve_inventory(own, AskInventory())
         else:
             answer = await self._links.ask(region, AskInventory(), deadline=self._clock.monotonic() + seconds)
         return from_json(Inventory, answer.document)
 
-    async def _answer(self, asker: Region, _request: AskInventory) -> EncodedInventory:
+    async def _serve_inventory(self, asker: Region, _request: AskInventory) -> EncodedInventory:
         if asker.witness:
             raise PermissionDenied("federation.witness", "a witness cannot read the configuration of other regions")
         if self.collect is None:
             raise Unavailable("failover.starting", "this node is still starting")
         return EncodedInventory(document=to_json(limit_size(await self.collect())))
 
-    async def _store(self, region: Region, inventory: Inventory) -> None:
+    async def _store_inventory(self, region: Region, inventory: Inventory) -> None:
         """Stores the configuration if it changed. Capacity and health are omitted to avoid constant writes."""
         configuration = replace(inventory, total_bytes=None, free_bytes=0, is_unavailable=False)
         record = await self._stored.find(region.name)
@@ -195,17 +200,19 @@ class ReadinessMonitor:
             await self._stored.put(region.name, configuration)
 
     def _compare(self, matrix: Matrix, directions: list[Direction], responses: Mapping[Region, _Response]) -> Readiness:
-        findings = (finding for direction in directions for finding in self._examine(matrix, direction, responses))
+        findings = (
+            finding for direction in directions for finding in self._check_direction(matrix, direction, responses)
+        )
         inventories = (response.inventory for response in responses.values() if response.inventory)
         not_compared = dict.fromkeys(title for inventory in inventories for title in inventory.not_compared)
         return Readiness(findings=_condense(findings), not_compared=tuple(not_compared))
 
-    def _examine(
+    def _check_direction(
         self, matrix: Matrix, direction: Direction, responses: Mapping[Region, _Response]
     ) -> Iterator[Finding]:
         silent = [region for region in (direction.source, direction.target) if responses[region].error_code]
         for region in silent:
-            yield _report_silence(direction, region, responses[region], matrix.federation.own)
+            yield _report_missing_response(direction, region, responses[region], matrix.federation.own)
         source, target = responses[direction.source].inventory, responses[direction.target].inventory
         backlog = matrix.find_backlog(direction.source, direction.target)
         if backlog is None and not silent:
@@ -262,7 +269,7 @@ def _select_directions(federation: Federation, source: str, target: str) -> list
     ]
 
 
-def _report_silence(direction: Direction, region: Region, response: _Response, own: Region) -> Finding:
+def _report_missing_response(direction: Direction, region: Region, response: _Response, own: Region) -> Finding:
     if own.witness:
         return direction.report("comparison", "a witness cannot compare the regions", "dwctl failover readiness")
     if response.error_code == UNKNOWN_METHOD:

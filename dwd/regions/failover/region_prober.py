@@ -72,7 +72,10 @@ _log = structlog.get_logger("dwd.failover")
 
 
 class RegionProber:
-    """Implements `Worker`. `latest` is its last result, and None unless this node leads the control group."""
+    """The worker that probes the other regions.
+
+    `latest` is the most recent reachability matrix. It is None unless this node leads the control group.
+    """
 
     name = "failover.lookout"
 
@@ -89,7 +92,7 @@ class RegionProber:
         self._seen = self._kept = Outlook()
         self.latest: Matrix | None = None
         self.idle_seconds = PROBE_SECONDS
-        links.serve(Probe, self._answer)
+        links.serve(Probe, self._serve_probe)
 
     async def read_reports(self, *, deadline: float) -> Outlook:
         """Returns the reports stored in the control group. Raises as `MetaClient` does."""
@@ -209,7 +212,7 @@ class RegionProber:
             (part for part in self._lag.backlogs if part.region == region.number), self._clock.unix_ms()
         )
 
-    async def _answer(self, asker: Region, probe: Probe) -> Outlook:
+    async def _serve_probe(self, asker: Region, probe: Probe) -> Outlook:
         if probe.epoch and (
             newest := federation_of(await self._meta.read(GetCharter(), deadline=self._new_deadline()))
         ):

@@ -17,7 +17,10 @@ SERVICE = "dwd.blocks.v1.Pins"
 
 
 async def ask_peer(channels: Channels, node: NodeId, query: PinQuery) -> PinAnswer:
-    """Raises VersionRefused if the node's release has no pins, and another DwError if it does not respond."""
+    """Sends a pin query to another node, and returns its response.
+
+    Raises VersionRefused if the node's release has no pins, and another DwError if the node does not respond.
+    """
     method: Any = channels.to(node, ChannelKind.URGENT).unary_unary(f"/{SERVICE}/Ask")
     return decode_value(PinAnswer, await call(method, encode_value(query), seconds=ASK_SECONDS, mutation=False))
 
@@ -25,7 +28,7 @@ async def ask_peer(channels: Channels, node: NodeId, query: PinQuery) -> PinAnsw
 def serve_pins(server: RpcServer, answer: AskPins) -> None:
     """Adds the service to a server that has not started yet."""
 
-    async def ask(request: bytes, _context: grpc.aio.ServicerContext[Any, Any]) -> bytes:
+    async def handle_query(request: bytes, _context: grpc.aio.ServicerContext[Any, Any]) -> bytes:
         return encode_value(await answer(decode_value(PinQuery, request)))
 
-    server.add_generic(SERVICE, {"Ask": grpc.unary_unary_rpc_method_handler(ask)})
+    server.add_generic(SERVICE, {"Ask": grpc.unary_unary_rpc_method_handler(handle_query)})

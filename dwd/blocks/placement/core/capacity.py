@@ -24,7 +24,7 @@ def compute_usable_bytes(devices: Collection[Located], space: Mapping[DeviceId, 
     for device in devices:
         zones.setdefault(device.zone, {}).setdefault(device.node, []).append(space.get(device.device, 0))
 
-    def overflows(fragment_bytes: int) -> bool:
+    def exceeds_capacity(fragment_bytes: int) -> bool:
         """Returns whether the devices are too small for this many bytes in each fragment position."""
         placed = 0
         for nodes in zones.values():
@@ -34,4 +34,4 @@ def compute_usable_bytes(devices: Collection[Located], space: Mapping[DeviceId, 
         return placed < profile.fragments * fragment_bytes
 
     candidates = range(1, min(sum(space.values()) // profile.fragments + 1, 1 << 62))
-    return profile.data * bisect_left(candidates, True, key=overflows)
+    return profile.data * bisect_left(candidates, True, key=exceeds_capacity)

@@ -100,7 +100,7 @@ class Choice:
     """A chosen profile and the reasons for it.
 
     `survives` is the failure tolerance on the given domains, which may be below the profile's maximum. `shortfall`
-    describes what the cluster lacks for the profile, or is empty. `meanwhile` is the fallback used until then.
+    describes what the cluster lacks for the profile, or is empty. `meanwhile` is the fallback used during a shortfall.
     """
 
     profile: Profile
@@ -262,7 +262,10 @@ def _choose_auto(tier: Tier, policy: Policy, domains: Domains) -> tuple[Profile,
 def _choose_cheapest(
     profile: Profile, goal: Goal, domains: Domains, reasons: tuple[str, ...]
 ) -> tuple[Profile, tuple[str, ...]]:
-    """Returns the profile that survives as many losses in the least space; the given one if none costs less."""
+    """Returns the most space-efficient profile that survives as many losses as `profile`, and the updated reasons.
+
+    The result is `profile` itself if no such profile uses less space.
+    """
     available = domains.devices if domains.nodes <= 1 else domains.nodes
     rows = (parse_profile(name) for domains_min, name in LADDERS.get(profile.parity, ()) if available >= domains_min)
     zones = compute_tolerance(domains, data=profile.data, parity=profile.parity).zones

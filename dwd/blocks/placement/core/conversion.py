@@ -24,7 +24,10 @@ def is_auto(policy: Policy) -> bool:
 
 @lru_cache(maxsize=1024)
 def choose_required_profile(stored: Profile, policy: Policy, domains: Domains, tier: Tier) -> Profile | None:
-    """Returns the profile that a block needs to fit the layout or to gain protection, or None if it can stay."""
+    """Returns the profile that a block must be converted to, to fit the layout or to gain protection.
+
+    Returns None if the block can keep its `stored` profile.
+    """
     if not is_auto(policy) or stored.kind is Kind.DEPOT:
         return None
     target = choose(policy, domains, tier).profile
@@ -46,7 +49,7 @@ def choose_required_profile(stored: Profile, policy: Policy, domains: Domains, t
 
 @lru_cache(maxsize=1024)
 def choose_cheaper_profile(stored: Profile, policy: Policy, domains: Domains, tier: Tier) -> Profile | None:
-    """Returns the choice of `auto` if it is as safe and saves enough space.
+    """Returns the profile that `auto` chooses, if that profile is as safe as `stored` and saves enough space.
 
     Without this, blocks that were narrowed while a disk was being replaced would stay expensive for ever.
     """

@@ -1,4 +1,5 @@
-"""Builds a layout's tree of failure domains, with each domain's limit per device list and its share of all slots.
+"""Builds a layout's tree of failure domains. For each domain, it computes how many entries of one partition's device
+list the domain may hold, and the domain's share of all slots.
 
     root > zone > rack > node > device
 
@@ -131,7 +132,7 @@ def _compute_level(capacities: Sequence[int], slots: int) -> int:
 
 
 def _split_by_weight(weights: Sequence[float], caps: Sequence[int], total: float) -> list[float]:
-    """Splits `total` by weight without exceeding any cap, and redistributes the excess to the others."""
+    """Splits `total` in proportion to `weights`. What exceeds a share's cap goes to the shares below their caps."""
     shares = [0.0] * len(weights)
     free, rest = set(range(len(weights))), min(total, float(sum(caps)))
     while free:

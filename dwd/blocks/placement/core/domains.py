@@ -94,7 +94,10 @@ def even_domains(*, devices: int = 0, nodes: int = 0, zones: int = 0) -> Domains
 
 @lru_cache(maxsize=1024)
 def compute_spread(domains: Domains, fragments: int) -> Spread:
-    """Returns how a block's fragments are distributed. A device gets a second one only after all have one."""
+    """Returns how a block's fragments are distributed over zones, nodes and devices.
+
+    A device gets a second fragment only after every device has a fragment.
+    """
     in_zone, on_node = [0] * len(domains.zones), [[0] * len(zone) for zone in domains.zones]
     if not domains.devices:
         return Spread(zones=(), nodes=(), devices=())

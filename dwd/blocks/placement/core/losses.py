@@ -34,7 +34,8 @@ class Located(Protocol):
 class FragmentLosses:
     """Counts a block's unavailable fragments in the worst partition.
 
-    `now` counts those on down devices. `then` maps each domain that holds fragments to the count if it also fails.
+    `now` counts the fragments on devices that are down. `then` maps each failure domain that holds fragments to the
+    number that would be unavailable if that domain also failed.
     """
 
     now: int

@@ -33,7 +33,7 @@ class Load:
     profile: Profile
     data_bytes: int
     auto: Policy | None = None
-    """The policy of the buckets, with its tier filled in, if their profile is `auto`."""
+    """The policy of the buckets that store these bytes, with the tier filled in. None unless the profile is `auto`."""
     is_kept: bool = False
     """True if `auto` converts the blocks only when they do not fit the layout."""
     converted: Profile | None = None
@@ -50,7 +50,7 @@ class Losses:
     devices: int
 
     def at_level(self, level: Goal) -> int:
-        """Returns the losses at the level of a goal."""
+        """Returns how many failure domains of the given kind (zone, rack, node or device) may be lost."""
         return {Goal.ZONE: self.zones, Goal.RACK: self.racks, Goal.NODE: self.nodes}.get(level, self.devices)
 
     def min_with(self, other: Losses) -> Losses:
@@ -79,7 +79,10 @@ class Survival:
 
 @frozen
 class DeviceMovement:
-    """The change for one device. Slots are fragment positions of the widest profile, and bytes are as on disk."""
+    """How a layout change affects one device.
+
+    The slot counts are the device's fragment positions under the widest profile. The byte counts are sizes on disk.
+    """
 
     device: DeviceId
     node: NodeId
@@ -107,7 +110,7 @@ class Movement:
         outgoing, incoming = Counter[DeviceId](), Counter[DeviceId]()
         slots_before = Counter[DeviceId]()
         slots_after = Counter[DeviceId]()
-        weights = self._bytes_of_ranks
+        weights = self._bytes_by_fragment_index
         for old, new in self._iter_placements(self._width):
             slots_before.update(old)
             slots_after.update(new)
@@ -131,14 +134,14 @@ class Movement:
 
     @cached_property
     def moved_bytes(self) -> int:
-        return self._measure_movement[0]
+        return self._moved_bytes_and_slots[0]
 
     @cached_property
     def least_bytes(self) -> int:
         """The minimum bytes that must move to reach the new shares: the sum of the devices' net gains."""
         if self._before is None:
             return 0
-        weights, gains = self._bytes_of_ranks, Counter[DeviceId]()
+        weights, gains = self._bytes_by_fragment_index, Counter[DeviceId]()
         for old, new in self._iter_placements(self._width):
             for rank, weight in enumerate(weights):
                 gains[new[rank]] += weight
@@ -148,11 +151,11 @@ class Movement:
     @cached_property
     def stored_bytes(self) -> int:
         """The total bytes on all devices, including redundancy."""
-        return sum(self._bytes_of_ranks)
+        return sum(self._bytes_by_fragment_index)
 
     @cached_property
     def moved_slots(self) -> int:
-        return self._measure_movement[1]
+        return self._moved_bytes_and_slots[1]
 
     @cached_property
     def survivals(self) -> tuple[Survival, ...]:
@@ -197,9 +200,9 @@ class Movement:
         return Survival(profile=profile, before=before, during=during, at_worst=mixed.min_with(during), after=after)
 
     @cached_property
-    def _measure_movement(self) -> tuple[int, int]:
+    def _moved_bytes_and_slots(self) -> tuple[int, int]:
         total = slots = 0
-        weights = self._bytes_of_ranks
+        weights = self._bytes_by_fragment_index
         for old, new in self._iter_placements(self._width):
             for rank, weight in enumerate(weights):
                 if old and old[rank] != new[rank]:
@@ -208,7 +211,7 @@ class Movement:
         return total // self._partitions, slots
 
     @cached_property
-    def _bytes_of_ranks(self) -> list[int]:
+    def _bytes_by_fragment_index(self) -> list[int]:
         """The total bytes on disk for each fragment index."""
         ranks = [0] * self._width
         for load in self._loads:
@@ -220,8 +223,8 @@ class Movement:
         """Yields the old and new fragment locations for each partition of the finer layout."""
         for partition in range(self._partitions):
             yield (
-                _places(self._before, partition, self._partitions, fragments),
-                _places(self._after, partition, self._partitions, fragments),
+                _list_devices(self._before, partition, self._partitions, fragments),
+                _list_devices(self._after, partition, self._partitions, fragments),
             )
 
     def _compute_losses(self, parity: int, stripes: Iterable[tuple[Sequence[DeviceId], ...]]) -> Losses:
@@ -237,7 +240,7 @@ class Movement:
 _LEVELS = (Goal.ZONE, Goal.RACK, Goal.NODE, Goal.DEVICE)
 
 
-def _places(layout: Layout | None, partition: int, partitions: int, fragments: int) -> tuple[DeviceId, ...]:
+def _list_devices(layout: Layout | None, partition: int, partitions: int, fragments: int) -> tuple[DeviceId, ...]:
     if layout is None:
         return ()
     devices = layout.device_list(partition * layout.partitions // partitions)

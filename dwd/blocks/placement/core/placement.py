@@ -64,8 +64,9 @@ def plan_layout(
 
 
 def partitions_for(table: Sequence[LayoutDevice], width: int, present: int = 0) -> int:
-    """Returns a partition count of at least `present` that reaches SLOTS_PER_DEVICE, if that fits in a command.
+    """Returns the number of partitions for a layout, which is at least `present`.
 
+    The number doubles until devices average SLOTS_PER_DEVICE slots, as long as the encoded layout fits in one command.
     Raises InvalidArgument if even the minimum does not fit.
     """
     partitions = max(present, PARTITIONS_DEFAULT)

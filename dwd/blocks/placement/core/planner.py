@@ -30,18 +30,24 @@ from dwd.blocks.placement.core.layout import LayoutDevice
 NONE = -1
 SLACK = 0.01
 CANDIDATES_MAX = 128
-"""The most devices examined for an open slot if each would displace later entries."""
+"""The maximum number of devices examined for an open slot, in search of a device that displaces no later entry."""
 VAIN_MAX = 64
 """A balancing pass stops after this many consecutive devices find no slot to take."""
 CHAIN_CHECKS_MAX = 60_000
-"""The most moves examined per augmenting path. It covers small clusters fully, and large ones have direct moves."""
+"""The maximum number of moves examined in one search for an augmenting path.
+
+This searches a small cluster fully. A large cluster can be balanced by direct moves.
+"""
 CHAIN_FAILURES_MAX = 8
 """Balancing of a rank stops after this many failed searches for an augmenting path."""
 HARM_MAX = 3
 """The cap on the count of displaced entries when candidates are compared."""
 _ROUNDING = 1e-6
 _STRIDE = 0x9E37
-"""The step between partitions. It is odd and their number is a power of two, so every partition is visited."""
+"""The step from one visited partition to the next.
+
+The step is odd and the partition count is a power of two, so every partition is visited.
+"""
 
 
 class Planner:
@@ -60,7 +66,7 @@ class Planner:
         self._domains = Domains(table, width)
         widths = {min(width, max(1, n)) for n in held_for}
         self._data_ranks = max(widths, default=width)
-        """Ranks from this one on store no fragments, so changing them moves no data."""
+        """The number of list positions that store fragments. Changing a later position moves no data."""
         self._targets = self._domains.compute_targets(partitions, width, widths)
         self._preference = _Preference(table, self._domains, partitions)
         self._kept = kept
@@ -83,7 +89,7 @@ class Planner:
             self._underfull_count = sum(have < low for have, low in zip(self._used, self._lower, strict=True))
             for partition in range(self._partitions):
                 if self._lists[partition][rank] == NONE:
-                    self._assign_device(partition, rank, self._choose(partition, rank))
+                    self._assign_device(partition, rank, self._choose_device(partition, rank))
             self._balance(rank)
         return self._lists
 
@@ -93,10 +99,14 @@ class Planner:
             if device != NONE and self._fits(partition, rank, device):
                 self._assign_device(partition, rank, device)
 
-    def _choose(self, partition: int, rank: int) -> int:
-        """Picks a device for an open slot, preferring few displaced entries, then devices below their share."""
+    def _choose_device(self, partition: int, rank: int) -> int:
+        """Picks a device for an open slot.
+
+        It prefers the device that displaces the fewest later entries of the list, and then a device that is below its
+        share.
+        """
         best, best_cost = NONE, HARM_MAX * 2 + 2
-        for device in islice(self._open_devices(partition, rank), CANDIDATES_MAX):
+        for device in islice(self._iter_candidates(partition, rank), CANDIDATES_MAX):
             if self._fresh:
                 return device
             has_its_share = self._underfull_count > 0 and self._used[device] >= self._lower[device]
@@ -107,7 +117,7 @@ class Planner:
                     break
         return best if best != NONE else self._choose_least_full(partition, rank)
 
-    def _open_devices(self, partition: int, rank: int) -> Iterator[int]:
+    def _iter_candidates(self, partition: int, rank: int) -> Iterator[int]:
         """Returns the devices that fit and are not full, in order of preference."""
         inside, domains, used, upper = self._inside[partition], self._domains.all, self._used, self._upper
         fits: dict[int, bool] = {}
@@ -136,17 +146,20 @@ class Planner:
         return min(fitting, key=lambda d: (self._used[d] / max(1.0, self._targets[rank][d]), d))
 
     def _balance(self, rank: int) -> None:
-        self._fill(rank)
+        self._fill_underfull_devices(rank)
         used, lower, upper = self._used, self._lower, self._upper
         unbalanced = [device for device in range(self._count) if not lower[device] <= used[device] <= upper[device]]
         holders = self._map_holders(rank) if unbalanced else []
         failures = 0
         for device in unbalanced:
             while failures < CHAIN_FAILURES_MAX and not lower[device] <= used[device] <= upper[device]:
-                failures += not self._augment(device, rank, holders, gives=used[device] > upper[device])
+                failures += not self._move_along_path(device, rank, holders, gives=used[device] > upper[device])
 
-    def _fill(self, rank: int) -> None:
-        """Moves slots to devices below their share, first from overfull devices and without displacing entries."""
+    def _fill_underfull_devices(self, rank: int) -> None:
+        """Moves slots to the devices that are below their share.
+
+        It first tries moves that take from overfull devices, and that displace no later entry of a list.
+        """
         used, lower, upper = self._used, self._lower, self._upper
         middle = [max(low, math.floor(t)) for low, t in zip(lower, self._targets[rank], strict=True)]
         self._transfer_slots(rank, upper, middle, harmless=True)
@@ -166,7 +179,7 @@ class Planner:
             if used[taker] >= enough[taker]:
                 continue
             misses += 1
-            for partition in self._walk(taker, rank):
+            for partition in self._iter_partitions(taker, rank):
                 giver = lists[partition][rank]
                 if used[giver] <= floors[giver] or giver == taker:
                     continue
@@ -178,13 +191,13 @@ class Planner:
                         break
 
     def _can_transfer(self, partition: int, rank: int, giver: int, taker: int, *, harmless: bool) -> bool:
-        self._release(partition, giver)
+        self._decrement_usage(partition, giver)
         fits = self._fits(partition, rank, taker)
         fits = fits and not (harmless and self._count_displaced(partition, rank, taker))
-        self._hold(partition, giver)
+        self._increment_usage(partition, giver)
         return fits
 
-    def _augment(self, start: int, rank: int, holders: list[set[int]], *, gives: bool) -> bool:
+    def _move_along_path(self, start: int, rank: int, holders: list[set[int]], *, gives: bool) -> bool:
         """Moves one slot from or to `start` along an augmenting path, and returns whether it found one."""
         parents: dict[int, tuple[int, int]] = {start: (NONE, NONE)}
         queue = [start]
@@ -208,13 +221,16 @@ class Planner:
         *,
         gives: bool,
     ) -> Iterator[tuple[int, int]]:
-        """Yields each (device, partition) for a possible slot transfer. Slots that already moved are given first."""
+        """Yields the (other device, partition) of each slot that `device` could give away or take.
+
+        When `device` gives, the slots that already differ from the previous layout come first.
+        """
         own = sorted(holders[device], key=lambda p: (self._kept[p][rank] == device, p)) if gives else ()
         for harmless in (True,) if self._fresh else (True, False):
             if gives:
                 pairs = ((peer, p) for p in own for peer in range(self._count))
             else:
-                pairs = ((self._lists[p][rank], p) for p in self._walk(device, rank))
+                pairs = ((self._lists[p][rank], p) for p in self._iter_partitions(device, rank))
             for peer, partition in pairs:
                 if peer in parents:
                     continue
@@ -241,7 +257,7 @@ class Planner:
             holders[row[rank]].add(partition)
         return holders
 
-    def _walk(self, device: int, rank: int) -> Iterator[int]:
+    def _iter_partitions(self, device: int, rank: int) -> Iterator[int]:
         """Yields all partitions in a pseudorandom order that is specific to the device."""
         mask = self._partitions - 1
         start = self._preference.start(device, rank)
@@ -285,21 +301,21 @@ class Planner:
         return True
 
     def _replace(self, partition: int, rank: int, giver: int, taker: int) -> None:
-        self._release(partition, giver)
+        self._decrement_usage(partition, giver)
         self._assign_device(partition, rank, taker)
 
     def _assign_device(self, partition: int, rank: int, device: int) -> None:
         self._lists[partition][rank] = device
-        self._hold(partition, device)
+        self._increment_usage(partition, device)
 
-    def _hold(self, partition: int, device: int) -> None:
+    def _increment_usage(self, partition: int, device: int) -> None:
         inside = self._inside[partition]
         for domain in self._domains.paths[device]:
             inside[domain] = inside.get(domain, 0) + 1
         self._used[device] += 1
         self._underfull_count -= self._used[device] == self._lower[device]
 
-    def _release(self, partition: int, device: int) -> None:
+    def _decrement_usage(self, partition: int, device: int) -> None:
         inside = self._inside[partition]
         for domain in self._domains.paths[device]:
             inside[domain] -= 1

@@ -85,7 +85,7 @@ class Profile:
         return "none" if self.parity == 0 else f"replica-{self.fragments}"
 
     def fragment_length(self, block_length: int) -> int:
-        """Returns the size of each fragment of such a block. The last data fragments are padded with zeros."""
+        """Returns the size of each fragment of a block of this length. The last data fragments are zero-padded."""
         return -(-block_length // self.data) if self.data else 0
 
 

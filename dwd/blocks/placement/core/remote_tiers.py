@@ -41,7 +41,7 @@ def is_remote_tier(scheme: str) -> bool:
 
 
 def parse_remote_tier(text: str) -> RemoteTier:
-    """Raises InvalidArgument blocks.depot."""
+    """Parses REMOTE/BUCKET or REMOTE/BUCKET/PREFIX. Raises InvalidArgument blocks.depot."""
     match = _TEXT.fullmatch(text.rstrip("/"))
     if match is None or len(match[3] or "") > PREFIX_CHARACTERS_MAX:
         raise InvalidArgument(

@@ -58,7 +58,10 @@ def describe_stall_risks(name: str, during: Losses, at_worst: Losses) -> Iterato
 
 
 def _pair_levels(first: Losses, second: Losses) -> Iterator[tuple[str, int, int]]:
-    """Yields each level with both values. Omits racks if their values equal those of zones."""
+    """Yields each kind of failure domain with its tolerated losses in `first` and in `second`.
+
+    Racks are omitted if their numbers equal the numbers for zones.
+    """
     for field, before, after in zip(fields(Losses), astuple(first), astuple(second), strict=True):
         if field.name != "racks" or (before, after) != (first.zones, second.zones):
             yield field.name, before, after

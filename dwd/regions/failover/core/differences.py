@@ -26,7 +26,10 @@ from dwd.regions.failover.core.inventory import (
 
 ADD_CHANNEL = "dwctl alert channels add NAME pagerduty --secret-file FILE"
 _BEHAVIOR_SETTINGS = ("objects.", "compliance.", "classes.", "lifecycle.", "audit.objects", "regions.", "sql.enabled")
-"""Clients notice when these differ. Other settings may suit each region's hardware."""
+"""The prefixes of the settings whose differences clients notice.
+
+Other settings may differ on purpose, to suit each region's hardware.
+"""
 IsShared = Callable[[str], bool]
 """Returns whether both regions store the bucket."""
 
@@ -61,7 +64,10 @@ def report_no_channel(direction: Direction) -> Finding:
 
 
 def _compare_oversized(direction: Direction, source: Inventory, target: Inventory) -> Iterator[Finding]:
-    """Warns of any difference in an oversized section, because a digest cannot show that it is harmless."""
+    """Yields a warning for each differing section that was too large to send in full.
+
+    Only the section's digest is known, and a digest cannot show that a difference is harmless.
+    """
     for section in sorted({*source.oversized, *target.oversized}):
         wanted, present = source.digest_section(section), target.digest_section(section)
         if wanted and present and wanted != present:
@@ -91,7 +97,11 @@ def _compare_keys(direction: Direction, source: Inventory, target: Inventory, *,
 def _compare_settings(
     direction: Direction, source: Inventory, target: Inventory, is_shared: IsShared
 ) -> Iterator[Finding]:
-    """Yields differing settings. It suggests the non-default value, or else that of the older region."""
+    """Yields a finding for each setting that differs between the regions.
+
+    The suggested fix uses the value that is not the default. If neither value is the default, it uses the older
+    region's value.
+    """
     for key in sorted({*source.sections[SETTINGS], *target.sections[SETTINGS]}):
         name, scope = split_key(key)
         source_value, target_value = _resolve_setting(source, key), _resolve_setting(target, key)

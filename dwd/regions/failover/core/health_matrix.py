@@ -21,15 +21,18 @@ class Health(StrEnum):
 
     HEALTHY = "healthy"
     DEGRADED = "degraded"
-    """A probe failed, it lags, or it has not been verified as in sync since it was cut off."""
+    """A probe of the region failed, the region lags, or it has not been verified as in sync since it was cut off."""
     UNHEALTHY = "unhealthy"
     """No reporting region can reach it."""
     UNKNOWN = "unknown"
-    """No other region reports."""
+    """No other region has reported on this region."""
 
 
 class Matrix:
-    """One region's view of reachability, built from recent reports of regions it reaches directly or indirectly."""
+    """One region's view of which regions can reach each other.
+
+    It is built from the recent reports of the regions that this region reaches, directly or through other regions.
+    """
 
     def __init__(self, federation: Federation, outlook: Outlook) -> None:
         self.federation = federation
@@ -90,7 +93,7 @@ class Matrix:
         return Partition.ONE_WAY if all(reverse_links) else Partition.SINGLE_LINK
 
     def silent_ms(self, region: Region) -> int:
-        """Returns how long no region has reached `region`, or 0 if any does."""
+        """Returns for how many milliseconds no region has reached `region`, or 0 if some region reaches it now."""
         probes = self.observations(region).items()
         return min(
             (probe.silent_ms + self.age_ms(self.reports[by]) if probe.trouble else 0 for by, probe in probes), default=0
@@ -109,7 +112,10 @@ class Matrix:
         return Risk(operations=backlog.operations, bytes=backlog.bytes, rpo_ms=backlog.age_ms)
 
     def lease_ms(self, region: Region) -> int:
-        """Returns how long the region accepts writes without a majority, by its last report. 0 means indefinitely."""
+        """Returns for how many milliseconds the region keeps accepting writes after it loses contact with a majority.
+
+        The value comes from the region's last report. 0 means indefinitely.
+        """
         report = self._outlook.find_report(region.number)
         return 0 if report is None else report.lease_ms
 

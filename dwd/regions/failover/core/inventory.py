@@ -24,7 +24,10 @@ class Inventory:
 
     keys: KeyStates = field(default_factory=KeyStates)
     sections: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    """For each kind of configuration, the digest of each entry by name. Settings have their values instead."""
+    """For each kind of configuration, a map from each entry's name to its digest.
+
+    Settings map to their values instead of digests.
+    """
     unrouted_rules: tuple[str, ...] = ()
     """The critical alert rules that no channel receives."""
     not_compared: tuple[str, ...] = ()
@@ -45,7 +48,11 @@ class Inventory:
 
 @frozen
 class Finding:
-    """A reason why `target` could not fully replace `source`. Unless it is a warning, it may be intended."""
+    """A reason why `target` could not fully replace `source`.
+
+    If `is_warning` is false, the difference may be intentional. `command` is the suggested fix, to run in the region
+    `run_in`.
+    """
 
     check: str
     is_warning: bool

@@ -9,11 +9,14 @@ import math
 from collections import deque
 
 PHI_SUSPECT = 8.0
-"""The threshold for unreachable. A live region is this late only once in 10^8 probes."""
+"""The phi at which a region counts as unreachable. A live region answers this late only once in 10^8 probes."""
 PHI_MAX = 99.0
 WINDOW = 100
 DEVIATION_SHARE_MIN = 0.35
-"""The minimum deviation as a share of the mean, so that one lost probe does not fail a very regular link."""
+"""The minimum standard deviation of the response intervals, as a share of their mean.
+
+Without it, one lost probe would make a very regular link count as failed.
+"""
 
 
 class Detector:
@@ -31,7 +34,10 @@ class Detector:
         self.heard_at = now
 
     def phi(self, now: float) -> float:
-        """Returns -log10 of the chance that an answer comes even later, for normally distributed intervals."""
+        """Returns the suspicion level: -log10 of the probability that a live region answers later than `now`.
+
+        Response intervals are assumed to be normally distributed.
+        """
         mean = sum(self._intervals) / len(self._intervals)
         variance = sum((interval - mean) ** 2 for interval in self._intervals) / len(self._intervals)
         deviation = max(math.sqrt(variance), mean * DEVIATION_SHARE_MIN)

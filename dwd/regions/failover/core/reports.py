@@ -30,7 +30,10 @@ class Arrears:
 
 @frozen
 class Observation:
-    """The result of the reporter's last probe of `region`. `arrears` is the backlog to it, or None if unknown."""
+    """The result of the reporting region's last probe of `region`.
+
+    `arrears` is the replication backlog from the reporter to `region`, or None if unknown.
+    """
 
     region: RegionId
     round_trip_ms: int = 0

@@ -65,7 +65,10 @@ def require_not_canceled(charter: FederationConfig, name: str) -> Failover:
 
 
 def cancel(charter: FederationConfig, record: Failover) -> FederationConfig:
-    """Reopens the source unless the switch is done. An unstarted failover is recorded so that it never starts."""
+    """Cancels a failover and reopens its source, unless the clients have already been switched.
+
+    A failover that has not started is recorded as canceled, so that it can never start.
+    """
     existing = record_of(charter, record.name)
     if existing is not None:
         if existing.outcome is not Outcome.RUNNING:
@@ -75,9 +78,10 @@ def cancel(charter: FederationConfig, record: Failover) -> FederationConfig:
 
 
 def fence(charter: FederationConfig, record: Failover, *, opening: bool = False) -> FederationConfig:
-    """Raises the source's epoch, and sends its clients to the target. Raises Conflict.
+    """Fences the source region by incrementing its epoch, and sends its clients to the target. Raises Conflict.
 
-    With `opening`, a closed or seeding target is opened: nothing else can do that once the last open region is lost.
+    If `opening` is true, a target that is closed or still being seeded is opened. Once the last open region is lost, no
+    other transition can open a region.
     """
     if record_of(charter, record.name) is not None:
         return charter
@@ -111,7 +115,7 @@ def may_auto_fail_over(charter: FederationConfig, now_unix_ms: int) -> bool:
 
 
 def compute_hold_ms(charter: FederationConfig, now_unix_ms: int) -> int:
-    """Returns for how much longer the hourly limit holds back an automatic failover."""
+    """Returns the milliseconds until another automatic failover is allowed, under the limit of one per hour."""
     starts = [record.began_unix_ms for record in charter.failovers if record.manner is FailoverKind.AUTOMATIC]
     return max(0, max(starts) + AUTOMATIC_EVERY_MS - now_unix_ms) if starts and charter.auto_failover_seconds else 0
 
@@ -132,7 +136,11 @@ def record_rto(charter: FederationConfig, name: str, now_unix_ms: int) -> Federa
 
 
 def measure_data_loss(record: Failover, unsent: Arrears, now_unix_ms: int) -> Risk:
-    """Returns a fenced region's unreplicated data. It may have accepted writes long after it was last reached."""
+    """Returns the data loss that a fenced region's unreplicated changes represent.
+
+    The RPO covers at least the time span of those changes, because the region may have accepted writes long after it
+    was last reached.
+    """
     until_lost_ms = record.began_unix_ms - record.silent_ms - (now_unix_ms - unsent.age_ms)
     rpo_ms = max(until_lost_ms, unsent.span_ms, 1) if unsent.operations else 0
     return Risk(operations=unsent.operations, bytes=unsent.bytes, rpo_ms=rpo_ms, is_measured=True)
@@ -145,7 +153,7 @@ def record_data_loss(charter: FederationConfig, name: str, risk: Risk) -> Federa
 
 
 def readmit(charter: FederationConfig, proven: Region, now_unix_ms: int) -> FederationConfig:
-    """Reopens a fenced region as a secondary, if its epoch is still that of `proven`.
+    """Reopens a fenced region as a secondary, if the region's epoch still equals `proven.epoch`.
 
     Replication must have caught up in both directions during that epoch.
     """
