@@ -150,7 +150,10 @@ _BY_LABEL = {action.label.lower(): action for action in Action}
 
 
 def is_of_other_service(text: str) -> bool:
-    """Returns whether the text names actions of a service such as KMS, or of S3 Control, which shares S3's prefix."""
+    """Returns whether an action pattern belongs to another AWS service, such as KMS.
+
+    S3 Control counts as another service, although its actions also start with `s3:`.
+    """
     name = text.lower()
     return len(name) <= 128 and bool(_OTHER_SERVICE.fullmatch(name) or _S3_CONTROL.fullmatch(name))
 

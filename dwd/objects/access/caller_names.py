@@ -1,8 +1,11 @@
-"""Matches conditions on who the caller is, in each form that a policy may use.
+"""Matches policy conditions on the caller's account, user ID or ARN.
 
-GetCallerIdentity reports one account, and `ROLE:SESSION` as the ID of a session. Policies may also treat each user as
-an account, and `role/ROLE` as the ID of all its sessions. The form of a policy's value decides what it is compared
-with, so that a pattern written for one form never matches the other by accident.
+Policies can identify a caller in two forms. In the form that GetCallerIdentity reports, there is one account, and a
+session's ID is `ROLE:SESSION`. In the other form, each user is an account, and all sessions of a role have the ID
+`role/ROLE`.
+
+Each policy value is compared with the caller's identity in the same form. A pattern written for one form therefore
+never matches the other by accident.
 """
 
 from __future__ import annotations
@@ -24,7 +27,10 @@ Compile = Callable[[tuple[str, ...]], Match]
 
 
 def compile_match(key: str, given: tuple[str, ...], compile_values: Compile, *, restricts: bool) -> Match:
-    """Compiles the values of a string or ARN condition. `restricts` says that a match takes access away."""
+    """Compiles the values of a string or ARN condition into a matcher.
+
+    Set `restricts` if a match reduces access, as in a Deny statement or a negated condition of an Allow.
+    """
     if key in _ACCOUNT_KEYS and ACCOUNT in given:
         compile_values(given)  # refuses malformed values
         return lambda _value, _context: True
@@ -37,7 +43,10 @@ def compile_match(key: str, given: tuple[str, ...], compile_values: Compile, *, 
 
 
 def add_role_ids(texts: tuple[str, ...]) -> tuple[str, ...]:
-    """Adds variants in which ${aws:userid} means `role/ROLE`, so that restrictions from release 1.2 still apply."""
+    """Returns the policy values, plus copies in which ${aws:userid} expands to `role/ROLE` for a role session.
+
+    This keeps restrictions that were written for release 1.2 in effect.
+    """
     return (*texts, *(_USER_ID.sub("${aws:PrincipalAccount", text) for text in texts if _USER_ID.search(text)))
 
 
@@ -67,7 +76,10 @@ def _compile_arns(given: tuple[str, ...], compile_values: Compile) -> Match:
 
 
 def _drop_account(arn: str, *, restricts: bool) -> str:
-    """Drops the ARN's account and path, as Principal does. A grant to a whole foreign account matches nobody."""
+    """Removes the account and path from an ARN, because the Principal element ignores them too.
+
+    An ARN that grants access to everyone in another account is returned unchanged, so that it matches nobody.
+    """
     if (parts := _ARN.fullmatch(arn)) is None:
         return arn
     start, account, resource = parts.groups()

@@ -24,7 +24,10 @@ from dwd.objects.access.texts import Match, compile_matcher
 from dwd.objects.access.values import read_address, read_date, read_network, read_number
 
 GROUPS, GROUPS_KEPT_FOR = "jwt:groups", "groups-kept-for"
-"""A session with a truncated group list has the GROUPS_KEPT_FOR claim: digests of the conditions it can evaluate."""
+"""The condition key for a session's groups, and the claim that marks the group list as truncated.
+
+That claim lists the digests of the conditions that can still be evaluated with the remaining groups.
+"""
 _ARN_PARTS = 6
 _ARN = re.compile(r"((?>\$\{[^{}]*+\}|[^:])*+):" * (_ARN_PARTS - 1) + "(.*)", re.DOTALL)
 """Splits an ARN into its parts, ignoring colons inside variables."""

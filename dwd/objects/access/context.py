@@ -26,7 +26,10 @@ class Context:
         self._found: dict[str, tuple[str, ...]] = {}
 
     def values(self, key: str) -> tuple[str, ...]:
-        """Returns the key's values. Raises InvalidArgument access.value_too_long rather than guess a decision."""
+        """Returns the request's values for a condition key.
+
+        Raises InvalidArgument access.value_too_long if a value is too long to evaluate, so that no decision is guessed.
+        """
         key_values = self._found.get(key)
         if key_values is None:
             key_values = self._found[key] = self._find(key)
@@ -40,7 +43,10 @@ class Context:
         return key_values
 
     def with_unverified_email(self) -> Context | None:
-        """Returns the context with the unverified address as `jwt:email`, or None if there is no such address."""
+        """Returns a copy of this context in which `jwt:email` is the session's unverified email address.
+
+        Returns None if the session has no unverified address.
+        """
         if not (address := self.values(f"jwt:{UNVERIFIED_EMAIL}")):
             return None
         changed = {"jwt:email": address, f"jwt:{UNVERIFIED_EMAIL}": ()}

@@ -62,7 +62,7 @@ class Decision:
     statement: str = ""
     """The label of the deciding policy statement, if any."""
     absent_keys: tuple[str, ...] = ()
-    """For explanations: the condition keys that the action's statements use but that no request ever has."""
+    """The condition keys that the action's statements use but that dwd never sets. Used only to explain decisions."""
 
     def __str__(self) -> str:
         named = f" ({self.statement})" if self.statement else ""
@@ -91,7 +91,10 @@ class ObjectRules:
 
 @frozen
 class Request:
-    """A request to authorize. `found` describes the object or upload at `key`, if the action depends on it."""
+    """A request to authorize.
+
+    `found` has the owner and ACL of the existing object or upload at `key`, if the action depends on them.
+    """
 
     action: Action
     principal: Principal
@@ -124,7 +127,7 @@ _BUCKET_OWNER_ACTIONS = _ON_UPLOADS | {
 
 
 def decide(request: Request, rules: BucketRules) -> Decision:
-    """Decides a request on an existing bucket. Raises InvalidArgument access.value_too_long."""
+    """Allows or denies a request on an existing bucket. Raises InvalidArgument access.value_too_long."""
     principal = request.principal
     owns = principal.admin or (bool(principal.user) and principal.user == rules.owner)
     if request.rights is not None and (refusal := _find_identity_denial(request, request.rights)):
@@ -144,7 +147,7 @@ def decide(request: Request, rules: BucketRules) -> Decision:
 
 
 def decide_on_cluster(request: Request) -> Decision:
-    """Decides an action that concerns no existing bucket."""
+    """Allows or denies an action that targets no existing bucket, such as CreateBucket."""
     if (with_email := request.with_unverified_email()) and not (decision := decide_on_cluster(with_email)).allowed:
         return decision
     rights = request.rights
@@ -160,7 +163,7 @@ def decide_on_cluster(request: Request) -> Decision:
 
 
 def _find_identity_denial(request: Request, rights: Rights) -> Decision | None:
-    """Returns the refusal by the caller's own policies, if there is one. No bucket can overrule it."""
+    """Returns a denial if the caller's own policies forbid the request. No bucket policy or ACL overrides it."""
     arguments = request.action, request.principal, request.resource, request.context
     for policy in (rights.attached, *rights.limits):
         if denied := policy.find_deny(*arguments):
@@ -195,7 +198,7 @@ def _decide_by_bucket(request: Request, rules: BucketRules, *, owns: bool) -> De
         return Decision(allowed=True, reason=Reason.ADMINISTRATOR)
     can_own = bool(principal.user) and not principal.user.startswith(ROLE)  # a role's sessions differ in their rights
     owns_object = object_rules is not None and can_own and object_rules.owner == principal.user
-    if _is_foreign(request, rules):
+    if _has_other_owner(request, rules):
         if owns_object:
             return Decision(allowed=True, reason=Reason.OWNS_OBJECT)
     elif owns:
@@ -209,7 +212,7 @@ def _decide_by_bucket(request: Request, rules: BucketRules, *, owns: bool) -> De
     return _decide_by_acl(request, rules)
 
 
-def _is_foreign(request: Request, rules: BucketRules) -> bool:
+def _has_other_owner(request: Request, rules: BucketRules) -> bool:
     """Returns whether someone other than the bucket's owner controls this action on the object."""
     object_rules = request.found
     return (

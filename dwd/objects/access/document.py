@@ -69,9 +69,10 @@ declare(PolicyField())
 
 
 def read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
-    """Reads the policy of a bucket, a statement at a time. Raises InvalidArgument access.malformed_policy.
+    """Parses a policy, and yields between statements so that other tasks can run.
 
-    Without a bucket it is an identity policy, which names no principal and may name any bucket.
+    If `bucket` is None, the document is an identity policy, which names no principal and may name any bucket. Raises
+    InvalidArgument access.malformed_policy.
     """
     try:
         return (yield from _read_policy(data, bucket))
@@ -84,7 +85,7 @@ def read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
 def _read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
     require_size(len(data))
     fields = _parse(data)
-    _refuse_unknown(fields, _FIELDS)
+    _refuse_unknown_fields(fields, _FIELDS)
     version = fields.get("Version", "2008-10-17")
     if version not in VERSIONS:
         raise policy_error(PolicyRule.VERSION, "The policy must contain a valid version string")
@@ -109,7 +110,7 @@ def _read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
 
 
 def require_size(length: int) -> None:
-    """Raises InvalidArgument access.malformed_policy for an oversized document. It needs only the length."""
+    """Checks a policy document's length in bytes. Raises InvalidArgument access.malformed_policy if it is too long."""
     if length > POLICY_BYTES_MAX:
         raise policy_error(
             PolicyRule.SIZE, "Policy exceeds the maximum allowed document size.", max_size_allowed=POLICY_BYTES_MAX
@@ -128,12 +129,12 @@ def _parse(data: bytes) -> dict[str, object]:
         raise policy_error(PolicyRule.JSON, message, line=error.lineno) from None
     except (ValueError, RecursionError):
         raise policy_error(PolicyRule.JSON, "This policy contains invalid Json") from None
-    if _count_scans(text) > SCANS_MAX:
+    if _count_slow_patterns(text) > SCANS_MAX:
         raise policy_error(PolicyRule.PATTERN, f"More than {SCANS_MAX} patterns in the policy have a ? between two *")
     return document
 
 
-def _count_scans(document: str) -> int:
+def _count_slow_patterns(document: str) -> int:
     """Counts the pattern pieces with a ? between two stars, which need a slow search (see `patterns`)."""
     unescaped = document.replace("\\\\", "").replace('\\"', "")
     return sum("?" in piece for text in unescaped.split('"') for piece in text.split("*")[1:-1])
@@ -153,7 +154,7 @@ def _build_unique_dict(pairs: list[tuple[str, object]]) -> dict[str, object]:
 
 
 def _read_statement(given: dict[str, object], number: int, bucket: str | None, *, variables: bool) -> Statement:
-    _refuse_unknown(given, _STATEMENT_FIELDS)
+    _refuse_unknown_fields(given, _STATEMENT_FIELDS)
     effect = given.get("Effect")
     if effect is None:
         raise policy_error(PolicyRule.GRAMMAR, "Missing required field Effect")
@@ -207,9 +208,9 @@ def _read_statement(given: dict[str, object], number: int, bucket: str | None, *
 
 
 def _read_action(text: str, bucket: str | None, *, denied: bool) -> frozenset[Action]:
-    """Returns the actions that `text` matches, or none if it names another service.
+    """Returns the S3 actions that `text` matches, or an empty set if it names another service's actions.
 
-    Denying another service's actions raises, because the denial would not be enforced.
+    Raises InvalidArgument if the statement denies another service's actions, because dwd would not enforce that denial.
     """
     if bucket is not None or not is_of_other_service(text):
         return match_actions(text, on_cluster=bucket is None)
@@ -225,7 +226,10 @@ def _list_keys(resources: tuple[str, ...], conditions: tuple[Condition, ...], *,
 
 
 def _read_resource(text: str, bucket: str | None) -> str:
-    """Strips `arn:aws:s3:::` from a resource. Raises unless it can match the bucket or an object in it."""
+    """Returns a resource pattern without its `arn:aws:s3:::` prefix.
+
+    Raises InvalidArgument if the pattern is malformed, or can match neither `bucket` nor any of its objects.
+    """
     name = text.removeprefix(_ARN)
     if bucket is None and (text == "*" or text != name != ""):
         return name
@@ -257,7 +261,7 @@ def _read_conditions(given: object, *, variables: bool, allows: bool) -> Iterato
 def _refuse_ineffective(
     named: dict[str, frozenset[Action]], resources: tuple[str, ...], conditions: tuple[Condition, ...]
 ) -> None:
-    """Refuses an action that fits none of the resources, or cannot have a condition's key.
+    """Raises InvalidArgument if an action applies to none of the resources, or does not support a condition's key.
 
     A Deny that never takes effect would be a security hole.
     """
@@ -314,7 +318,7 @@ def _to_string(value: object) -> str | None:
             return None
 
 
-def _refuse_unknown(given: dict[str, object], known: tuple[str, ...]) -> None:
+def _refuse_unknown_fields(given: dict[str, object], known: tuple[str, ...]) -> None:
     for name in given:
         if name not in known:
             raise policy_error(PolicyRule.GRAMMAR, f"Unknown field {name[:128]}")

@@ -1,4 +1,4 @@
-"""Adds the refused value and its line to the error of a policy."""
+"""Adds the invalid value and its line number to a policy validation error."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ _STATEMENT_DEPTH = 2
 
 
 def locate_error(error: InvalidArgument, document: str, number: int) -> InvalidArgument:
-    """Returns the error with the line of the refused value, or else of statement `number`. The JSON must be valid."""
+    """Returns a copy of the error that includes the invalid value and its line number.
+
+    If the value is not found, the line is where statement `number` begins. `document` must be valid JSON.
+    """
     value = next((str(error.fields[name]) for name in _VALUE_FIELDS if name in error.fields), "")
     tokens = _find_statement(document, number)
     strings = [(json.loads(token[0]).lower(), token.start()) for token in tokens if token[0].startswith('"')]

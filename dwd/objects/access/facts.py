@@ -55,7 +55,7 @@ Said = Mapping[str, tuple[str, ...]]
 """Extra values, by lowercase condition key, that do not come from the request line or headers."""
 NOTHING_SAID: Said = MappingProxyType({})
 NOT_CREATING: Said = MappingProxyType({"s3:objectcreationoperation": ("false",)})
-"""Marks the requests that begin an upload or add a part."""
+"""The condition key for requests that start a multipart upload or add a part, and so create no object yet."""
 
 
 @fast_dataclass
@@ -84,9 +84,10 @@ def context_of(
     tags: Mapping[str, str] | None = None,
     action: Action | None = None,
 ) -> Context:
-    """Returns a context that computes condition keys on demand. Values in `said` take precedence.
+    """Returns a context that computes a request's condition keys on demand.
 
-    `owner` is the bucket's owner, and `tags` are the existing object's tags.
+    `said` has explicit values, which override computed ones. `owner` is the bucket's owner, and `tags` are the existing
+    object's tags.
     """
 
     def find(key: str) -> tuple[str, ...]:
@@ -178,7 +179,10 @@ def _compute_age(signed_at: str, unix_ms: int) -> str:
 
 
 def _parse_copy_source(header: str) -> str:
-    """Decodes the copy source and drops what follows the version. Copies ignore that, so policies must too."""
+    """Decodes the x-amz-copy-source header, and drops any parameters after the version ID.
+
+    The copy operation ignores those parameters, so policies must ignore them too.
+    """
     path, mark, version = header.partition("?versionId=")
     return unquote_plus(path + mark + version.partition("&")[0]).removeprefix("/")
 

@@ -58,7 +58,7 @@ _GLOBAL = frozenset(
     )
 )
 CLAIMS = frozenset({"aud", "azp", "client_id", "email", "groups", "iss", "preferred_username", "sub", "upn"})
-"""The claims of an OIDC token that its session keeps. Policies name them as MinIO does, like `jwt:sub`."""
+"""The OIDC token claims that are stored in a session. Policies use MinIO's names for them, such as `jwt:sub`."""
 _TAGGED = ("principaltag/", "requesttag/", "resourcetag/")
 _EVERY_REQUEST = frozenset(
     name.lower()

@@ -79,7 +79,11 @@ class Pattern:
 
 @frozen(kw_only=False)
 class _Piece:
-    """The part of a pattern between two stars, as literals with offsets. `text` is set if it contains no `?`."""
+    """The part of a pattern between two stars.
+
+    `texts` lists its literal substrings with their offsets. `text` is the whole piece, or None if the piece contains a
+    `?`.
+    """
 
     length: int
     texts: tuple[tuple[int, str], ...]

@@ -26,12 +26,15 @@ class Statement:
     resource_patterns: tuple[str, ...]
     """The resource patterns as written."""
     open_resources: Match
-    """Matches only the patterns that end in a star. If a prefix matches, so does every key under it."""
+    """A matcher for only those resource patterns that end in a star.
+
+    If it matches a prefix, it also matches every key under that prefix.
+    """
     other_resources: bool
     """Whether the statement uses NotResource."""
     conditions: tuple[Condition, ...]
     keys: frozenset[str] = frozenset()
-    """The condition keys of its conditions and variables, in lower case."""
+    """The lowercase condition keys that the statement's conditions and variables use."""
     is_extended: bool = False
     """Whether the statement names another service or s3:LocationConstraint, which requires EXTENDED_VERSION."""
 
@@ -54,7 +57,7 @@ class Policy:
 
     @cached_property
     def keys(self) -> frozenset[str]:
-        """The condition keys that its statements use."""
+        """The condition keys that the policy's statements use."""
         return frozenset(key for statement in self.statements for key in statement.keys)
 
     @property

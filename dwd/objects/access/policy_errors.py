@@ -16,7 +16,7 @@ POLICY_BYTES_MAX = 20 * KIB
 
 
 class PolicyRule(Enum):
-    """Names a rule, and says what it allows."""
+    """A validation rule for policies. Each value describes what the rule accepts."""
 
     SIZE = f"at most {POLICY_BYTES_MAX:,} bytes"
     JSON = "one UTF-8 JSON object that starts with { and has no duplicate keys"

@@ -14,7 +14,10 @@ _OF_OBJECT = "s3:existingobjecttag/"
 
 
 def allows_all(request: Request, rules: BucketRules, *, exact: bool) -> bool:
-    """Returns whether the request is allowed whatever tags the objects have. Its key is a prefix unless `exact`."""
+    """Returns whether the request is allowed on every object under a prefix, whatever tags the objects have.
+
+    The request's key is the prefix. If `exact` is set, only that one key is checked.
+    """
     if (with_email := request.with_unverified_email()) and not allows_all(with_email, rules, exact=exact):
         return False
     rights, empty = request.rights, Policy(())
@@ -31,7 +34,10 @@ def allows_all(request: Request, rules: BucketRules, *, exact: bool) -> bool:
 
 
 def _reduce_policy(policy: Policy, request: Request, *, exact: bool) -> Policy | None:
-    """Keeps the statements that can allow the request on every key. Returns None if a Deny may match any key."""
+    """Returns a policy with only the Allow statements that cover every key under the prefix, regardless of tags.
+
+    Returns None if a Deny statement may match any of those keys.
+    """
     certain = []
     for statement in policy.statements:
         if request.action not in statement.actions or not statement.principals.matches(request.principal):
