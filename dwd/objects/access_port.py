@@ -35,9 +35,10 @@ class AccessControl(Protocol):
     async def set_policy(
         self, caller: Caller, bucket: str, document: bytes, *, may_unblock: bool = False, deadline: float
     ) -> None:
-        """Stores the policy. Raises InvalidArgument access.malformed_policy if it is invalid or lists unknown users.
+        """Stores the bucket policy.
 
-        With `may_unblock`, a public policy lifts the default block of a MinIO-compatible bucket.
+        Raises InvalidArgument access.malformed_policy if the policy is invalid or lists unknown users. With
+        `may_unblock`, a public policy lifts the default public access block of a MinIO-compatible bucket.
         """
         ...
 

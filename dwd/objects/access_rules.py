@@ -60,7 +60,7 @@ class Rules:
 
 
 def _limit_to_unsigned(statement: Statement) -> Statement:
-    """Limits an Allow for everyone to anonymous requests and the users that it lists, as MinIO does."""
+    """Restricts an Allow statement for `*` to anonymous requests and explicitly listed users, as MinIO does."""
     named = statement.principals
     if not (statement.allows and named.everyone):
         return statement
@@ -68,5 +68,5 @@ def _limit_to_unsigned(statement: Statement) -> Statement:
 
 
 def _has_same_access(cached: Mapping[str, bytes], current: Mapping[str, bytes]) -> bool:
-    """Returns whether both have the same access control documents."""
+    """Returns whether two sets of bucket documents have the same access control documents."""
     return cached is current or all(cached.get(kind) == current.get(kind) for kind in KINDS)

@@ -67,7 +67,7 @@ class ObjectKeys:
     """Provides the key encryption keys that wrap data keys: bucket keys and named keys."""
 
     def __init__(self, keyring: Keyring, named: NamedKeys, vault: VaultKeys | None = None) -> None:
-        """`keyring` is the cluster's. Without `vault`, keys in Vault are never available."""
+        """Uses the cluster's `keyring` to decrypt stored keys. Without `vault`, keys in Vault are unavailable."""
         self.vault = vault
         self._buckets = OpenedKeys(keyring, purpose=BUCKET_PURPOSE)
         self._named_keys = OpenedKeys(keyring, purpose=NAMED_PURPOSE)
@@ -79,14 +79,19 @@ class ObjectKeys:
         return self._buckets.seal(bucket, new_key())
 
     def bucket(self, row: BucketRow) -> WrappingKey:
-        """Returns the bucket's key. Raises Corrupt, or Unavailable if this node lacks the keyring to decrypt it."""
+        """Decrypts and returns the bucket's key encryption key.
+
+        Raises Corrupt, or Unavailable if this node has not yet received the keyring that decrypts it.
+        """
         try:
             return self._buckets.open(row.name, row.sealed_key)
         except VersionRefused as error:
             raise stale_keyring_error() from error
 
     def named_key(self, name: str) -> WrappingKey:
-        """Returns a named key. A key in Vault raises Unavailable unless it is cached, so call `load` first if possible.
+        """Decrypts and returns a named key.
+
+        If the key is in Vault and not cached, this raises Unavailable. Call `load` first where possible.
 
         Raises NotFound objects.no_such_named_key, PermissionDenied objects.named_key_disabled, or the errors of
         `bucket`.
@@ -110,7 +115,10 @@ class ObjectKeys:
             raise stale_keyring_error() from error
 
     async def load(self, name: str) -> None:
-        """Fetches a named key if it is in Vault and not cached. `named_key` reports every failure."""
+        """Fetches a named key from Vault into the cache, if needed.
+
+        Failures are not raised here, but by the following call to `named_key`.
+        """
         row = self._named.named_key(name) if name else None
         if self.vault and row and row.standing is rows.Standing.ENABLED and is_in_vault(row.sealed_key):
             with suppress(VersionRefused):
@@ -139,7 +147,10 @@ def bucket_encryption(row: BucketRow) -> Encryption:
 
 
 def at_rest_of(compression: int, encryption: Encryption) -> rows.AtRest:
-    """Returns the form that the control group stores. Raises InvalidArgument for customer-provided keys."""
+    """Converts a bucket's compression and encryption settings to the form that the control group stores.
+
+    Raises InvalidArgument for customer-provided keys.
+    """
     setting = _FOR_BUCKETS.get(encryption.mode)
     if setting is None:
         raise InvalidArgument(
@@ -177,21 +188,21 @@ class Protection:
     _data_key: bytes = field(default=b"", repr=False)
 
     def packer(self, salt: bytes = b"") -> Packer | None:
-        """Returns the packer for an object's or part's blocks, or None if they are stored unchanged."""
+        """Returns the `Packer` that compresses and encrypts blocks, or None if they are stored unchanged."""
         if self.scheme is Scheme.NONE:
             return Packer(level=self.level, cipher=None) if self.level else None
-        return Packer(level=self.level, cipher=stream_cipher(self._key(), salt))
+        return Packer(level=self.level, cipher=stream_cipher(self._ensure_data_key(), salt))
 
     def seal_inline(self, plain: Buffer) -> tuple[bytes, bytes]:
         """Returns the encrypted data and key envelope of an object that is stored inline in the metadata."""
         packing, data = 0, plain
         own_key = self.scheme in {Scheme.NAMED, Scheme.CUSTOMER}
         if len(plain) and (self.level or own_key):
-            packer = Packer(level=self.level, cipher=stream_cipher(self._key(), b"") if own_key else None)
+            packer = Packer(level=self.level, cipher=stream_cipher(self._ensure_data_key(), b"") if own_key else None)
             packed = packer.pack(plain, 0)
             packing, data = packed.packing, packed.data
         sealed = self.keys.bucket(self.row).inline.seal(data, context=encryption_context(self.row.name, self.key))
-        return sealed, self._envelope(packing, self._key() if own_key else b"")
+        return sealed, self._build_envelope(packing, self._ensure_data_key() if own_key else b"")
 
     def seal(self, inline: Buffer | None) -> tuple[bytes | None, bytes]:
         """Returns an object's encrypted inline data and key envelope. The data is None for an object in blocks."""
@@ -199,10 +210,13 @@ class Protection:
 
     def key_envelope(self) -> bytes:
         """Returns the key envelope for an upload, or for an object stored in blocks."""
-        return self._envelope(0, b"" if self.scheme is Scheme.NONE else self._key())
+        return self._build_envelope(0, b"" if self.scheme is Scheme.NONE else self._ensure_data_key())
 
     def require_current(self, now: BucketRow) -> BucketRow:
-        """Returns `now`, the bucket's current row. Raises Unavailable if these settings no longer suit the bucket."""
+        """Checks that these settings are still valid for `now`, the bucket's current row, and returns that row.
+
+        Raises Unavailable if the bucket was recreated, its rules changed, or the default encryption in use changed.
+        """
         changed = now.at_rest.encryption is not self.row.at_rest.encryption and not self.asked
         if changed or (now.created, now.rules) != (self.row.created, self.row.rules):
             raise Unavailable(
@@ -213,11 +227,11 @@ class Protection:
     def encryption(self) -> Encryption:
         return _intern_encryption(_MODES[self.scheme], self.name)
 
-    def _key(self) -> bytes:
+    def _ensure_data_key(self) -> bytes:
         self._data_key = self._data_key or new_key()
         return self._data_key
 
-    def _envelope(self, packing: int, data_key: bytes) -> bytes:
+    def _build_envelope(self, packing: int, data_key: bytes) -> bytes:
         if self.scheme is Scheme.NONE and not (packing or data_key or self.name):
             return b""
         box = b""
@@ -278,11 +292,11 @@ class Unsealer:
         Raises InvalidArgument objects.customer_key_needed or objects.customer_key_not_used, PermissionDenied
         objects.customer_key_wrong, Corrupt, or the errors of `ObjectKeys`.
         """
-        self._keys, self._row, self._key = keys, row, key
-        self._envelope = decode_key_envelope(sealing)
+        self._keys, self._row, self._ensure_data_key = keys, row, key
+        self._build_envelope = decode_key_envelope(sealing)
         self._ciphers: dict[bytes, AESGCM] = {}
         self._data_key = b""
-        scheme, box = self._envelope.scheme, self._envelope.box
+        scheme, box = self._build_envelope.scheme, self._build_envelope.box
         if scheme is Scheme.CUSTOMER and not customer:
             raise InvalidArgument(
                 "objects.customer_key_needed",
@@ -297,8 +311,8 @@ class Unsealer:
             self._data_key = self._unwrap(customer, box)
 
     def packer(self, level: int, salt: bytes) -> Packer | None:
-        """Returns the packer for a part of the upload, or None if its blocks are stored unchanged."""
-        if self._envelope.scheme is Scheme.NONE:
+        """Returns the `Packer` that compresses and encrypts a part's blocks, or None if they are stored unchanged."""
+        if self._build_envelope.scheme is Scheme.NONE:
             return Packer(level=level, cipher=None) if level else None
         return Packer(level=level, cipher=self._get_cipher(salt))
 
@@ -306,15 +320,17 @@ class Unsealer:
         self, *, packing: int, length: int, plain_length: int, position: int, salt: bytes
     ) -> PackedBlock | None:
         """Returns a block's decoder, or None if it is stored unchanged. Raises Corrupt or VersionRefused."""
-        if not packing and self._envelope.scheme is Scheme.NONE:
+        if not packing and self._build_envelope.scheme is Scheme.NONE:
             return None
-        cipher = None if self._envelope.scheme is Scheme.NONE else self._get_cipher(salt)
+        cipher = None if self._build_envelope.scheme is Scheme.NONE else self._get_cipher(salt)
         return PackedBlock(packing=packing, length=length, plain_length=plain_length, position=position, cipher=cipher)
 
     def open_inline(self, sealed: bytes, size: int) -> Buffer:
         """Decrypts and decompresses an inline object. Raises Corrupt or VersionRefused."""
-        data = self._keys.bucket(self._row).inline.open(sealed, context=encryption_context(self._row.name, self._key))
-        packing = self._envelope.inline_packing
+        data = self._keys.bucket(self._row).inline.open(
+            sealed, context=encryption_context(self._row.name, self._ensure_data_key)
+        )
+        packing = self._build_envelope.inline_packing
         if not packing:
             return data
         cipher = self._get_cipher(b"") if packing & SEALED else None
@@ -324,18 +340,24 @@ class Unsealer:
     def key_envelope_for(self, key: str) -> bytes:
         """Returns the key envelope for a copy at `key` in the same bucket, which shares this object's blocks."""
         if not self._data_key:
-            return encode_key_envelope(self._envelope)
+            return encode_key_envelope(self._build_envelope)
         box = self._get_wrapping_key(b"").wrap(self._data_key, encryption_context(self._row.name, key))
-        return encode_key_envelope(replace(self._envelope, box=box))
+        return encode_key_envelope(replace(self._build_envelope, box=box))
 
     def _get_wrapping_key(self, customer: bytes) -> WrappingKey:
-        if self._envelope.scheme is Scheme.CUSTOMER:
+        if self._build_envelope.scheme is Scheme.CUSTOMER:
             return customer_key(customer)
-        return self._keys.named_key(self._envelope.name) if self._envelope.name else self._keys.bucket(self._row)
+        return (
+            self._keys.named_key(self._build_envelope.name)
+            if self._build_envelope.name
+            else self._keys.bucket(self._row)
+        )
 
     def _unwrap(self, customer: bytes, box: bytes) -> bytes:
         try:
-            return self._get_wrapping_key(customer).unwrap(box, encryption_context(self._row.name, self._key))
+            return self._get_wrapping_key(customer).unwrap(
+                box, encryption_context(self._row.name, self._ensure_data_key)
+            )
         except Corrupt:
             if not customer:
                 raise

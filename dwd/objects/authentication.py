@@ -17,7 +17,7 @@ class Credential:
     caller: Caller
     secret: str = field(repr=False)
     expires_unix_ms: int = 0
-    """0 if it does not expire."""
+    """When the credential expires, or 0 if it never does."""
     session: Session | None = None
     who: str = ""
     """The identity to record in the audit log. It defaults to the user of `caller`."""

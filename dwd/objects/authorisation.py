@@ -1,7 +1,7 @@
-"""Authorizes requests. This is the only place where the object API allows or denies one.
+"""Authorizes requests. This is the only place where the object API allows or denies a request.
 
-The bucket's owner and administrators are allowed at once if neither they nor the bucket have a policy, and it has no
-objects of other owners. Otherwise `dwd.objects.access` decides. The rights of cluster operators are in
+There is a fast path for the bucket's owner and administrators. It applies if neither the caller nor the bucket has a
+policy, and no object has another owner. Otherwise `dwd.objects.access` decides. The rights of cluster operators are in
 `dwd.api.plugins.access`.
 """
 
@@ -44,7 +44,10 @@ OF_VERSIONS = {
 
 @fast_dataclass
 class BucketAccess:
-    """A caller's access to a bucket. If `rules` is None, all is allowed and the bucket's owner owns every object."""
+    """Authorizes one caller's actions on one bucket.
+
+    If `rules` is None, every action is allowed, and the bucket's owner owns every object.
+    """
 
     row: BucketRow
     caller: Caller
@@ -53,7 +56,7 @@ class BucketAccess:
     """Returns whether a bucket follows MinIO, where read permission suffices to learn that a key is missing."""
 
     def require(self, action: Action, key: str | None = None, *, version: str = "", said: Said = NOTHING_SAID) -> None:
-        """Authorizes an action on the bucket, or on `key` regardless of the object there.
+        """Authorizes an action on the bucket or on `key`, ignoring the owner, ACL and tags of any existing object.
 
         Raises PermissionDenied objects.access_denied.
         """
@@ -108,7 +111,10 @@ class BucketAccess:
         return decode_object(headers.access, self.row.owner).owner
 
     def initiator(self, headers: ObjectHeaders) -> str:
-        """Returns the initiator to store with a new upload, or an empty string if the caller already controls it."""
+        """Returns the user to record as the initiator of a new multipart upload.
+
+        Returns "" if no record is needed, because the caller owns the upload or has unrestricted access.
+        """
         return "" if self.rules is None or self.caller.user == self.owner_of(headers) else self.caller.user
 
     def decide(
@@ -174,7 +180,10 @@ def build_access_request(
 
 
 def add_node_facts(context: Context, caller: Caller) -> Caller:
-    """Adds this node's region and the time to the request, unless the API or job has set them."""
+    """Returns the caller with this node's region and the current time added, for use in policy conditions.
+
+    Values that the API or a job has already set are kept.
+    """
     if (facts := caller.facts).region:
         return caller
     unix_ms = facts.unix_ms or context.clock.unix_ms()
@@ -214,7 +223,7 @@ async def load_bucket_access(
 
 
 def require_expected_owner(caller: Caller, row: BucketRow, header: str = EXPECTED_OWNER) -> None:
-    """Raises PermissionDenied if the request names another owner in that header."""
+    """Raises PermissionDenied if the request's `header` names someone other than the bucket's owner."""
     if caller.facts.headers.get(header, row.owner) != row.owner:
         raise PermissionDenied("objects.access_denied", f"the owner of bucket {row.name} is not the expected owner")
 

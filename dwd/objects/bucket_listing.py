@@ -19,7 +19,10 @@ from dwd.objects.values import BucketInfo, Caller
 PAGE = 1_000
 BUCKETS_A_TURN = 50
 _SHOWING = (Action.LIST_BUCKET, Action.GET_BUCKET_LOCATION)
-"""Either permission makes a bucket visible, as in MinIO, whose `readonly` policy allows only the second."""
+"""Either action makes a bucket appear in a listing, as in MinIO.
+
+MinIO's `readonly` policy allows GetBucketLocation but not ListBucket.
+"""
 _ANY_USER = "*"
 
 
@@ -83,12 +86,13 @@ async def _is_shown(context: Context, caller: Caller, row: BucketRow) -> bool:
         replace(rules, policy=None, acl=()),
     )
 
-    def may(who: Caller, action: Action, by: BucketRules) -> bool:
+    def is_allowed(who: Caller, action: Action, by: BucketRules) -> bool:
         return decide(
             build_access_request(who, action, row.name, owner=row.owner, said={"s3:prefix": ("",)}), by
         ).allowed
 
     return any(
-        may(caller, action, rules) and (not may(any_user, action, rules) or may(caller, action, private))
+        is_allowed(caller, action, rules)
+        and (not is_allowed(any_user, action, rules) or is_allowed(caller, action, private))
         for action in _SHOWING
     )

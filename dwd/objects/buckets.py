@@ -91,7 +91,7 @@ async def create_bucket(
         at_rest=at_rest,
         sealed_key=context.keys.new_bucket_key(bucket),
     )
-    receipt = await _create(context, caller, command, deadline)
+    receipt = await _propose_bucket(context, caller, command, deadline)
     for kind, document in documents.items():
         await store_document(context, bucket, kind, document, deadline=deadline)
     return BucketInfo(
@@ -107,7 +107,7 @@ async def create_bucket(
 def _authorize_initial_settings(
     caller: Caller, bucket: str, owner: str, *, ownership: Ownership | None, acl: AclSpec | None, then: Sequence[Action]
 ) -> None:
-    """Raises PermissionDenied unless the caller may make the settings that come with a new bucket."""
+    """Raises PermissionDenied unless the caller may set the new bucket's ACL, ownership and other settings."""
     extra_actions = {
         Action.PUT_BUCKET_ACL: grants_to_others(acl, owner),
         Action.PUT_BUCKET_OWNERSHIP_CONTROLS: ownership not in {None, Ownership.ENFORCED},
@@ -129,8 +129,12 @@ def _choose_owner(context: Context, caller: Caller) -> str:
     return STS_USER if caller.user.startswith(ROLE) or is_from_minio else caller.user
 
 
-async def _create(context: Context, caller: Caller, command: CreateBucket, deadline: float) -> Receipt:
-    """Proposes the new bucket. All roles share one owner, so no role is told that it owns an existing bucket."""
+async def _propose_bucket(context: Context, caller: Caller, command: CreateBucket, deadline: float) -> Receipt:
+    """Proposes the command that creates the bucket.
+
+    Buckets created by roles all belong to one shared user. A name clash is therefore reported as "bucket exists", never
+    as "owned by you".
+    """
     try:
         return await context.meta.control(command, deadline=deadline)
     except AlreadyExists:

@@ -22,7 +22,10 @@ POLICY, ACL, OWNERSHIP, BLOCK = "policy", "acl", "ownership", "public-access-blo
 """The kinds of bucket documents that control access. POLICY is stored verbatim."""
 KINDS = frozenset({POLICY, ACL, OWNERSHIP, BLOCK})
 REMOVED = b"removed"
-"""Marks OWNERSHIP or BLOCK as explicitly deleted, since an absent document means the safe default."""
+"""The document stored when the ownership setting or public access block is deleted.
+
+A marker is needed because an absent document means the restrictive default.
+"""
 
 _PERMISSIONS = {
     "R": Permission.READ,
@@ -46,7 +49,9 @@ def bucket_rules(bucket: str, owner: str, documents: Mapping[str, bytes]) -> Wor
         ownership=stored_ownership(documents) or Ownership.WRITER,
         policy=policy,
         policy_is_public=policy is not None and is_public_policy(policy),
-        acl=_decode_grants(_read(documents[ACL])) if ACL in documents else canned_acl(Canned.PRIVATE, owner, owner),
+        acl=_decode_grants(_load_json(documents[ACL]))
+        if ACL in documents
+        else canned_acl(Canned.PRIVATE, owner, owner),
         block=read_public_access_block(documents) or NOTHING_BLOCKED,
     )
 
@@ -85,7 +90,7 @@ def decode_object(text: str, bucket_owner: str) -> ObjectRules:
     """Decodes an object's owner and ACL. Empty text means private to the bucket's owner. Raises Corrupt."""
     if not text:
         return ObjectRules(owner=bucket_owner, acl=canned_acl(Canned.PRIVATE, bucket_owner, bucket_owner))
-    owner, rows = _read(text)
+    owner, rows = _load_json(text)
     return ObjectRules(owner=owner, acl=_decode_grants(rows))
 
 
@@ -110,7 +115,7 @@ def _dump_json(value: object) -> str:
     return json.dumps(value, separators=(",", ":"), ensure_ascii=False)
 
 
-def _read(text: str | bytes) -> Any:
+def _load_json(text: str | bytes) -> Any:
     try:
         return json.loads(text)
     except ValueError as error:

@@ -33,10 +33,10 @@ Match = Callable[[str, Context], bool]
 
 
 def compile_matcher(texts: Iterable[str], *, variables: bool, wildcards: bool = True, folded: bool = False) -> Match:
-    """Returns a matcher for any of the texts. Raises InvalidArgument access.malformed_policy.
+    """Returns a matcher that accepts a value if any of `texts` matches it.
 
-    `variables` depends on the policy's version. With `folded`, matching ignores case, and the caller must casefold the
-    input.
+    `variables` enables policy variables, which only some policy versions support. With `folded`, matching ignores case,
+    and the caller must casefold the input. Raises InvalidArgument access.malformed_policy.
     """
     exact: set[str] = set()
     prefixes: list[str] = []
@@ -70,7 +70,10 @@ def _build_matcher(
     patterns: list[Pattern],
     templates: list[tuple[Part | Variable, ...]],
 ) -> Match:
-    """Returns the cheapest matcher. A request may test hundreds of statements, mostly exact values or prefixes."""
+    """Builds a matcher that skips pattern matching if there are only exact values and prefixes.
+
+    That is the usual case, and one request may test hundreds of statements.
+    """
     if not (patterns or templates):
         if not exact:
             return lambda text, _context: text.startswith(prefixes)
@@ -84,7 +87,10 @@ def _build_matcher(
 
 
 def _matches_template(parts: tuple[Part | Variable, ...], text: str, context: Context) -> bool:
-    """Returns whether `text` matches after substitution. It never does if a variable has no single value."""
+    """Fills in the pattern's variables, and returns whether `text` matches the result.
+
+    Returns False if a variable has several values, or has neither a value nor a default.
+    """
     filled: list[Part] = []
     for part in parts:
         if not isinstance(part, Variable):
