@@ -18,7 +18,10 @@ from dwd.runtime.files import Buffer
 
 
 def with_checksum(context: Context, body: Body, kind: ChecksumKind | None) -> Body:
-    """Wraps the body to compute a checksum of `kind`, unless its `checksum_kind` shows that it already has one."""
+    """Wraps the body so that reading it computes a checksum of `kind`.
+
+    A body whose `checksum_kind` is already `kind` is returned unchanged.
+    """
     if kind is None or getattr(body, "checksum_kind", None) is kind:
         return body
     return _HashedBody(context, body, kind)
@@ -29,14 +32,17 @@ def checksum_if_supported(context: Context, checksum: Checksum | None) -> Checks
 
     The write then succeeds without a checksum, as in release 1.1.
     """
-    return checksum if checksum is not None and _is_known(context, checksum.kind) else None
+    return checksum if checksum is not None and _is_supported(context, checksum.kind) else None
 
 
 def drop_unsupported_checksums(
     context: Context, parts: tuple[CompletedPart, ...], claim: Claim
 ) -> tuple[tuple[CompletedPart, ...], Claim]:
-    """Drops the checksums that could not be stored from a completion request. Release 1.1 ignores them too."""
-    unknown = {kind for kind in NEWER_KINDS if not _is_known(context, kind)}
+    """Removes checksums from a CompleteMultipartUpload request if some node may not support their algorithm.
+
+    Such checksums could not be stored with the parts. Release 1.1 ignores them too.
+    """
+    unknown = {kind for kind in NEWER_KINDS if not _is_supported(context, kind)}
     if not unknown:
         return parts, claim
     cleaned = (
@@ -47,11 +53,11 @@ def drop_unsupported_checksums(
 
 def require_storable(context: Context, kind: ChecksumKind | None) -> None:
     """Raises Unavailable objects.upgrade_under_way if some node may not support the algorithm."""
-    if kind is not None and not _is_known(context, kind):
+    if kind is not None and not _is_supported(context, kind):
         raise upgrade_pending_error()
 
 
-def _is_known(context: Context, kind: ChecksumKind) -> bool:
+def _is_supported(context: Context, kind: ChecksumKind) -> bool:
     return kind not in NEWER_KINDS or context.meta.version(CONTROL_GROUP) >= NEWER_KINDS_VERSION
 
 

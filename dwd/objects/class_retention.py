@@ -30,7 +30,10 @@ def rules_changed_error(bucket: str) -> Unavailable:
 
 
 def classification_of(view: ControlView, bucket: BucketRow) -> Classification:
-    """Returns a classification at least as new as the bucket's row. Raises Unavailable if this node is behind."""
+    """Returns the bucket's data classification from the local control state.
+
+    Raises Unavailable if that state is older than the row `bucket`.
+    """
     local_row = view.bucket(bucket.name)
     if local_row is None or local_row.epoch < bucket.epoch:
         raise rules_changed_error(bucket.name)
@@ -38,7 +41,10 @@ def classification_of(view: ControlView, bucket: BucketRow) -> Classification:
 
 
 def retention_classes(view: ControlView, bucket: BucketRow) -> Classification:
-    """Returns the bucket's classification. Without object lock nothing is retained, so the lookup is skipped."""
+    """Returns the data classification to use for retention checks.
+
+    A bucket without object lock retains nothing, so it gets UNCLASSIFIED without a lookup.
+    """
     return classification_of(view, bucket) if bucket.object_lock else UNCLASSIFIED
 
 
@@ -50,7 +56,10 @@ def extend_retention(lock: Lock, until_unix_ms: int) -> Lock:
 
 
 def with_class_lock(classification: Classification, version: ObjectRow) -> ObjectRow:
-    """Returns the version with its lock extended as its data classes require. Shards know only its own lock."""
+    """Returns the version with the retention and legal hold of its data classes added to its lock.
+
+    Shards store only the version's own lock, and know nothing of data classes.
+    """
     if version.marker or not classification.has_retention_or_hold:
         return version
     classes = classification.classes_of(version.key, decode_headers(version.headers).tags)

@@ -22,7 +22,7 @@ PARTS_A_PIECE = 250
 
 @frozen
 class Completion:
-    """The object assembled from the parts. The state machine verifies `chosen` again."""
+    """The object assembled from the parts. `chosen` lists those parts, which the shard checks again on commit."""
 
     chosen: tuple[ChosenPart, ...]
     etag: str
@@ -35,7 +35,7 @@ def complete(
 ) -> Work[Completion]:
     """Checks the listed parts against the stored ones, and returns the resulting object.
 
-    Raises InvalidArgument objects.invalid_part or objects.invalid_part_order, or the errors of `_check`.
+    Raises InvalidArgument objects.invalid_part or objects.invalid_part_order, or the errors of `_verify_claim`.
     """
     if not parts:
         raise InvalidArgument("objects.invalid_part", "at least one part is required to complete an upload")
@@ -54,12 +54,12 @@ def complete(
         chosen.append(ChosenPart(number=row.number, etag=row.etag, checksum=row.checksum))
         part_checksums.append((checksum, row.size))
     object_checksum = yield from _combine_checksums(upload, part_checksums, claim)
-    _check(claim, object_checksum, size)
+    _verify_claim(claim, object_checksum, size)
     etag = composite_etag([part.etag for part in chosen])
     return Completion(chosen=tuple(chosen), etag=etag, size=size, checksum=object_checksum)
 
 
-def _check(claim: Claim, whole: Checksum | None, size: int) -> None:
+def _verify_claim(claim: Claim, whole: Checksum | None, size: int) -> None:
     """Verifies the size and checksum that the client claims.
 
     Raises InvalidArgument objects.size_mismatch or objects.checksum_mismatch. Raises objects.checksum_not_combinable if
@@ -110,7 +110,9 @@ def _matches(claimed: Checksum, whole: Checksum) -> bool:
 def _combine_checksums(
     upload: UploadInfo, known: Sequence[tuple[Checksum | None, int]], claim: Claim
 ) -> Work[Checksum | None]:
-    """Computes the object's checksum with the upload's algorithm, or else the claim's.
+    """Combines the parts' checksums into the object's checksum.
+
+    The algorithm is the one chosen when the upload was created, or else the one in the completion request.
 
     Returns None unless every part has a checksum of that algorithm.
     """

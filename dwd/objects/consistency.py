@@ -1,10 +1,10 @@
 """Decides which region of a federation serves a request, and at which consistency level.
 
-Outside of a federation each function only checks the cached federation config once. Reads and conditional writes also
-check for a running restore, since versions that it has not restored yet are read through it.
+Outside of a federation, each function costs only one lookup of the cached federation config. Reads and conditional
+writes also check for a running restore, which serves the versions that it has not restored yet.
 
-Invariant: `end_write` is called after the commit, and outside of `Upload.commit_or_discard`. Its failure discards no
-data.
+Invariant: `end_write` is called after the commit, and outside of `Upload.commit_or_discard`. A failure of `end_write`
+therefore discards no data.
 """
 
 from __future__ import annotations
@@ -69,7 +69,9 @@ async def begin_write(
     blind: bool = False,
     deadline: float,
 ) -> Majority | None:
-    """Prepares a write, and returns the quorum to pass to `end_write`, if its level needs one.
+    """Prepares a write at the request's consistency level.
+
+    For a quorum write, returns the `Majority` of regions to pass to `end_write`. Otherwise returns None.
 
     Raises as `require_served` and `OtherRegions` do, before anything is written.
 
@@ -111,7 +113,9 @@ async def sync_strong_key(context: Context, row: BucketRow, key: str, *, deadlin
 async def begin_listing(
     context: Context, caller: Caller, row: BucketRow, prefix: str, after: str, *, deadline: float
 ) -> dict[str, Unavailable]:
-    """Waits until this region can list at the request's level. Returns unavailable keys for `require_listable`.
+    """Waits until this region can serve a listing at the request's consistency level.
+
+    Returns an error for each key that is currently unavailable. Pass these errors to `require_listable`.
 
     Raises as `require_served` and `StrongReads` do.
     """
@@ -125,14 +129,21 @@ async def begin_listing(
 
 
 def require_listable(away: dict[str, Unavailable], *, prefixes: tuple[str, ...] = (), last: str | None = None) -> None:
-    """Raises the error of the first unavailable key that affects the page. A truncated page ends at `last`."""
+    """Raises the error of the first unavailable key that would appear on a listing page.
+
+    `away` maps unavailable keys to their errors. Keys under `prefixes` are ignored, as are keys after `last`, where a
+    truncated page ends.
+    """
     for key in sorted(away):
         if (last is None or key <= last) and not key.startswith(prefixes):
             raise away[key]
 
 
 def skipped_prefix(prefix: str, delimiter: str, after: str) -> tuple[str, ...]:
-    """Returns the common prefix, if any, that a page skips because it begins after a key in it."""
+    """Returns the common prefix that contains the key `after`, or an empty tuple if there is none.
+
+    A listing page that starts after that key skips the whole prefix.
+    """
     index = after.find(delimiter, len(prefix)) if delimiter and after.startswith(prefix) else -1
     return () if index < 0 else (after[: index + len(delimiter)],)
 
@@ -211,7 +222,10 @@ def _resolve_level(
 
 
 def _get_strong_read_level(caller: Caller) -> Consistency:
-    """Returns the level of a read in a strong bucket. Writes there always use consensus, whatever they request."""
+    """Returns the consistency level of a read in a strongly consistent bucket.
+
+    Writes to such a bucket always use consensus, whatever level they request.
+    """
     level = parse_consistency(caller.facts.headers.get(HEADER, Consistency.STRONG))
     return Consistency.STRONG if level is Consistency.QUORUM else level
 

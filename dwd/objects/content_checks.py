@@ -1,7 +1,7 @@
 """Enforces a bucket's content rules on every write path.
 
-Invariant: once a change of rules is acknowledged, nothing is stored that was validated by the earlier ones. Shards
-reject a request with a stale view of the bucket, and the request gives up if it then finds other rules.
+Invariant: once a rule change is acknowledged, no object that was validated under the old rules is stored. Shards reject
+a request that has a stale bucket row. The request then rereads the row, and fails if the rules have changed.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ async def validator_for(context: Context, row: BucketRow, *, deadline: float) ->
 
 
 def require_same_rules(seen: BucketRow, now: BucketRow) -> BucketRow:
-    """Returns the current bucket. Raises Unavailable if its rules have changed since it was `seen`."""
+    """Returns `now`, the bucket's current row. Raises Unavailable if its content rules differ from `seen`'s."""
     if seen.rules != now.rules:
         raise rules_changed_error(now.name)
     return now

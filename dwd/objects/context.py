@@ -62,9 +62,12 @@ DOCUMENTS_AT_ONCE = 4
 """Limits concurrent schema checks, since a parsed document takes ten times its size in memory."""
 BUCKET_LOOKS_MAX = 3
 ROWS_A_PIECE = 32
-"""The listing rows converted between yields. They take a few milliseconds if each has hundreds of headers."""
+"""The number of listing rows converted between yields to the event loop.
+
+This many rows take a few milliseconds if each has hundreds of headers.
+"""
 _TOO_EARLY = frozenset({"meta.version_needed", "meta.command_version"})
-"""The error codes for a command that is too new for its shard. Leaders on older releases use the second."""
+"""The error codes for a command that is too new for its shard. Older leaders use meta.command_version."""
 ANONYMOUS = "Anonymous"
 REQUEST_ID_CHARACTERS_MAX = 128
 
@@ -80,6 +83,7 @@ class ValidatorCache:
         return self._known.get((bucket, changed))
 
     def keep(self, bucket: str, changed: Stamp, judge: ContentValidator) -> None:
+        """Caches the validator for the bucket's rules as of the time `changed`. A full cache is cleared first."""
         if len(self._known) >= KEPT_MAX:
             self._known.clear()
         self._known[bucket, changed] = judge
@@ -132,7 +136,7 @@ async def bucket_row(context: Context, bucket: str, *, deadline: float) -> Bucke
 
 
 async def fresh_bucket(context: Context, bucket: str, *, deadline: float) -> BucketRow:
-    """Reads the current row from the control group."""
+    """Reads the bucket's current row from the control group. Raises NotFound objects.no_such_bucket."""
     answer = await context.meta.read(GetBucket(name=bucket), deadline=deadline)
     if answer.bucket is None or answer.bucket.state is not BucketState.ACTIVE:
         raise NotFound("objects.no_such_bucket", f"bucket {bucket!r} not found", hint="create it first", bucket=bucket)
@@ -140,7 +144,10 @@ async def fresh_bucket(context: Context, bucket: str, *, deadline: float) -> Buc
 
 
 def require_member(context: Context) -> None:
-    """Raises Unavailable geo.region_removed. A removed region misses revocations, so it cannot trust any client."""
+    """Raises Unavailable geo.region_removed if this region was removed from its federation.
+
+    A removed region no longer learns of revoked credentials, so it cannot trust any client.
+    """
     federation = context.meta.view.federation()
     if federation is not None and federation.own.state is RegionState.REMOVED:
         raise Unavailable(
@@ -200,7 +207,7 @@ def _commit(
 
 
 def _retarget_blocks(context: Context, command: KeyedCommand, row: BucketRow, written_under: BucketRow) -> KeyedCommand:
-    """Marks the command's blocks with their new target, if the bucket's storage policy has changed."""
+    """Marks the command's blocks for later re-encoding if the bucket's storage policy changed during the write."""
     changed = row is not written_under and row.policy != written_under.policy
     if changed and isinstance(command, (PutObject, PutPart, StageBlocks)):
         policy = policy_for(context, row, command.storage_class)
@@ -274,7 +281,7 @@ def object_info(
 
 
 def version_id(row: ObjectRow) -> str:
-    """Returns the ID that clients see."""
+    """Returns the version ID that clients see. An imported version keeps its original ID."""
     origin = origin_of(row.headers, row.modified) if row.version > LATEST else None
     return version_name(row.version) if origin is None else origin.version
 
@@ -310,9 +317,10 @@ def require_object(answer: ObjectAnswer, bucket: str, key: str, version: str = "
 
 
 def origin_for(meta: MetaClient, row: BucketRow) -> RequestOrigin | None:
-    """Returns the request details for event notifications, or None for internal work and buckets without rules.
+    """Returns the request details to include in event notifications.
 
-    New rules give the bucket a new epoch. So a row that is newer than the local control state may have rules.
+    Returns None for internal work, and for buckets without notification rules. Adding rules raises the bucket's epoch,
+    so a `row` that is newer than the local control state is assumed to have rules.
     """
     view = meta.view
     if KIND not in view.documents(row.name) and (local_row := view.bucket(row.name)) and local_row.epoch >= row.epoch:

@@ -1,6 +1,6 @@
 """Copies objects and parts. Within a shard, blocks are shared; small objects and other copies are rewritten.
 
-A copied part can name extents of its source's blocks, so that no byte is written (ADR 0053).
+A copied part can refer to byte ranges of its source's blocks, so that no byte is written (ADR 0053).
 """
 
 from __future__ import annotations
@@ -53,7 +53,10 @@ from dwd.runtime.files import Buffer
 COPY_BYTES_MAX = 5 * 1024**3
 """S3's limit of one copy; larger objects are copied part by part."""
 KEPT_PER_BYTE_MAX = 3
-"""The most bytes of shared blocks that a part may keep alive per byte of its own. Smaller ranges are rewritten."""
+"""The highest ratio of the size of the shared blocks to the size of the part that shares them.
+
+Sharing keeps whole blocks from being freed, so a part that uses less of them is copied instead.
+"""
 
 
 class ReaderBody:
@@ -88,7 +91,9 @@ async def copy(
     acl: AclSpec | None = None,
     deadline: float,
 ) -> ObjectInfo:
-    """Copies an object. It keeps the source's checksum algorithm by default; a new checksum rewrites the data.
+    """Copies an object.
+
+    By default, the copy keeps the source's checksum algorithm. If a new checksum is requested, the data is rewritten.
 
     Raises NotFound objects.no_such_key, Conflict objects.precondition_failed or InvalidArgument objects.too_large. An
     invalid key also raises InvalidArgument.
@@ -118,7 +123,9 @@ async def copy(
     alike = (checksum is None or reusable) and new_headers.storage_class == reader.info.headers.storage_class
     if alike and not (must_inspect or onto_itself) and _is_shareable(context, source, row, key, reader, encryption):
         admitted = await admit(context, access, key, new_headers, acl, encryption, deadline=deadline)
-        if shared := await _share(context, caller, row, key, source, reader, admitted, precondition, deadline=deadline):
+        if shared := await _commit_shared_copy(
+            context, caller, row, key, source, reader, admitted, precondition, deadline=deadline
+        ):
             return shared
     body = ReaderBody(reader, reusable) if reusable else with_checksum(context, ReaderBody(reader, None), kind)
     return await put(
@@ -198,7 +205,7 @@ def check_source(source: CopySource, info: ObjectInfo) -> None:
 
 
 def can_share(context: Context, source: Reader, bucket: str, key: str) -> bool:
-    """Returns whether a part of that key can share the blocks of the opened range."""
+    """Returns whether a part of an upload to `key` can reuse the source range's blocks instead of copying them."""
     info, view = source.info, context.meta.view
     shared_bytes = sum(placed.content.plain_length for placed in source.extents)
     return (
@@ -272,7 +279,10 @@ def _plan_checksum(
 def _is_shareable(
     context: Context, source: CopySource, row: BucketRow, key: str, reader: Reader, wanted: Encryption | None
 ) -> bool:
-    """Returns whether the copy can share blocks. It needs the same bucket, shard (ADR 0012) and encryption."""
+    """Returns whether the copy can share the source's blocks.
+
+    Source and copy must have the same bucket, shard (ADR 0012) and encryption.
+    """
     view, info = context.meta.view, reader.info
     target = bucket_encryption(row) if wanted is None else wanted
     if target != info.encryption or target.mode is EncryptionMode.CUSTOMER_KEY:
@@ -285,7 +295,7 @@ def _is_shareable(
     )
 
 
-async def _share(
+async def _commit_shared_copy(
     context: Context,
     caller: Caller,
     row: BucketRow,
@@ -340,7 +350,7 @@ async def _share(
 
 
 async def _compute_etag(context: Context, source: Reader) -> str:
-    """Reads the range, because clients expect the ETag of a part to be its MD5."""
+    """Reads the source range and returns its MD5, which clients expect as the part's ETag."""
     md5, loop = hashlib.md5(usedforsecurity=False), asyncio.get_running_loop()
     async with aclosing(source.chunks()) as chunks:
         async for chunk in chunks:

@@ -1,6 +1,6 @@
 """Implements the jobs `bucket.empty` and `object.delete`, which delete what a bucket or prefix held when they began.
 
-Locked versions do not stop other deletions. At the end, the job fails and lists the first few.
+Locked versions do not stop other deletions. At the end, the job fails and lists the first few locked versions.
 """
 
 from __future__ import annotations
@@ -25,10 +25,13 @@ from dwd.objects.bulk_delete.walk import LOOK_SECONDS, Walk
 from dwd.objects.consistency import wrong_region_error
 
 REGIONS_SECONDS = 30.0
-"""How long a job waits for the earlier writes of other regions."""
+"""How long a job waits for writes that other regions accepted before the job began."""
 
 PendingSenders = Callable[[str, int], Awaitable[Sequence[str]]]
-"""Returns the regions that may still send changes made to a bucket up to a timestamp. 0 means any time."""
+"""Takes a bucket and a timestamp, and returns the regions that may still replicate changes made up to that time.
+
+A timestamp of 0 includes changes made at any time.
+"""
 
 
 async def _no_regions(_bucket: str, _until: int) -> Sequence[str]:

@@ -35,7 +35,7 @@ class Page:
 
 @frozen
 class SizeEstimate:
-    """The totals of the first pages. They are complete if `whole` is set."""
+    """The totals from the first pages of a listing. `whole` is set if they cover everything to be deleted."""
 
     count: int
     size: int

@@ -36,7 +36,10 @@ LOOK_SECONDS = 1.0
 
 
 async def time_of_shards(job: RunningJob, listing: Listing) -> Stamp:
-    """Returns the latest time of the bucket's shards. They timestamp versions, and this node's clock may differ."""
+    """Returns the latest current time among the bucket's shards.
+
+    Versions get their timestamps from the shards, whose time may differ from this node's clock.
+    """
     stamps = [(await job.shard(group, HoldFence())).stamp for group in listing.meta.holders(listing.spec.bucket)]
     if not stamps:
         raise Unavailable("meta.no_shards", "this node has not loaded the shard map yet")
@@ -44,7 +47,10 @@ async def time_of_shards(job: RunningJob, listing: Listing) -> Stamp:
 
 
 async def wait_for_older_objects(job: RunningJob, listing: Listing) -> None:
-    """Waits for restores and region seeding, which could add objects with old timestamps after the job ends."""
+    """Waits for earlier restores, and for the initial copy of the bucket from other regions.
+
+    Either could otherwise add objects with old timestamps after this job has ended.
+    """
     while blocker := _describe_pending_writes(listing.meta.view, listing.spec.bucket, job.id):
         await job.report(blocker=blocker)
         await job.wait(LOOK_SECONDS)
@@ -62,9 +68,9 @@ def _describe_pending_writes(view: ControlView, bucket: str, job: JobId) -> str:
 
 
 class Walk:
-    """Deletes the versions and uploads that match `chosen`, resuming from the job's cursor.
+    """Deletes the versions and uploads for which `chosen` returns True, resuming from the job's cursor.
 
-    `created` distinguishes the bucket from a later one with the same name.
+    `created` is the bucket's creation time, which distinguishes it from a later bucket with the same name.
     """
 
     def __init__(
@@ -91,7 +97,7 @@ class Walk:
         while True:
             began, bucket = self._clock.monotonic(), await self._listing.require_same_bucket(self._created)
             if progress.phase is Phase.COUNT:
-                progress = await self._count(bucket, progress)
+                progress = await self._count_page(bucket, progress)
             elif progress.phase is Phase.UPLOADS:
                 progress = await self._abort_uploads(progress)
             else:
@@ -108,7 +114,7 @@ class Walk:
         await self._job.report(cursor=to_json(progress), flush=True)
         return progress
 
-    async def _count(self, bucket: BucketRow, at: Progress) -> Progress:
+    async def _count_page(self, bucket: BucketRow, at: Progress) -> Progress:
         page = await self._listing.page(bucket, at.key, at.version)
         at = replace(at, key=page.key, version=page.version, counted=at.counted + len(page.rows))
         await self._job.report(total=at.counted)

@@ -36,9 +36,9 @@ class Progress:
     passes: int = 0
     """The number of completed passes over all keys."""
     again: bool = False
-    """Whether another pass is needed, because this one changed or deferred something."""
+    """Whether another pass is needed, because the current pass deleted or deferred some versions."""
     refused: int = 0
-    """The number of versions that this pass could not delete, although they are old enough."""
+    """The number of versions that predate the job but that the current pass could not delete."""
     locks: tuple[str, ...] = ()
     """Descriptions of the first few locked versions."""
 
