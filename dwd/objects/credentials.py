@@ -27,7 +27,10 @@ from dwd.runtime.clock import SystemClock
 
 OPENED_MAX = 10_000
 _UNDATED_SESSION_MS = 12 * 3_600_000
-"""Tokens of release 1.2 have no issue time. They get this maximum lifetime, so that a Deny by age applies to them."""
+"""The lifetime assumed for session tokens of release 1.2, which have no issue time.
+
+It is the maximum lifetime, so a policy that denies old tokens also applies to them.
+"""
 _USERS = (Part.USERS,)
 
 
@@ -155,6 +158,7 @@ class ControlCredentials:
 def _build_revoked_error() -> PermissionDenied:
     """Returns the error for a revoked session.
 
-    A token that was once valid is not a guess, so it must not count toward a lockout as Unauthenticated would.
+    It is not Unauthenticated, which counts toward a lockout for guessing credentials. A token that was once valid is
+    not a guess.
     """
     return PermissionDenied("s3.invalid_token", "The session has been revoked. Request a new one.")

@@ -83,7 +83,9 @@ async def delete_if_matches(
     bypass: bool = False,
     deadline: float,
 ) -> Deletion:
-    """Deletes the object or version if it matches the conditions in `sighting`. A missing one counts as deleted.
+    """Deletes the object or version if it matches the client's conditions, given in `sighting`.
+
+    If the object or version does not exist, the deletion succeeds.
 
     Raises Conflict objects.precondition_failed, InvalidArgument objects.null_is_not_fixed, or the errors of
     `delete_version`.

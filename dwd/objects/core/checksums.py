@@ -4,7 +4,7 @@ Text: "KIND:base64", where a composite one ends in "-N" (N parts), as S3 shows i
 the parts' raw checksums one after another. A full-object CRC is combined from the parts' CRCs and lengths.
 
 Hazard: release 1.1 cannot read or list an object whose KIND it does not know, and another region may still run it. So
-the newer algorithms are wrapped as "SHA256:KIND:base64-1". That looks composite there, and clients do not verify it.
+the newer algorithms are wrapped as "SHA256:KIND:base64-1". Release 1.1 calls that composite, which clients skip.
 
 Source: Amazon S3 User Guide, "Checking object integrity"; CRC combination as in zlib's crc32_combine: appending n bytes
 multiplies the CRC by x^(8n) modulo the polynomial, found by squaring matrices over GF(2).
@@ -96,7 +96,7 @@ def full_object_checksum(kind: ChecksumKind, parts: Sequence[tuple[str, int]]) -
         if position and not position % PARTS_A_PIECE:
             yield
         value = int.from_bytes(_decode_base64(text))
-        total = value if position == 0 else _shift(kind, total, length) ^ value
+        total = value if position == 0 else _append_zeros(kind, total, length) ^ value
     return Checksum(kind=kind, value=base64.b64encode(total.to_bytes(width // 8)).decode())
 
 
@@ -123,7 +123,7 @@ def _decode_base64(text: str) -> bytes:
         raise InvalidArgument("objects.invalid_part", f"{text[:40]!r} is not a valid base64 checksum") from error
 
 
-def _shift(kind: ChecksumKind, value: int, length: int) -> int:
+def _append_zeros(kind: ChecksumKind, value: int, length: int) -> int:
     """Computes the CRC `value` after `length` zero bytes, without the final inversions (they cancel out)."""
     power = 0
     while length:

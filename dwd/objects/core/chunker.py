@@ -7,9 +7,10 @@ from dwd.runtime.files import Buffer
 
 
 class Chunker:
-    """Ends a block at every multiple of `block_bytes` in the stream, and wherever `rest` is called.
+    """Splits a stream into blocks. A block ends at every multiple of `block_bytes`, and wherever `rest` is called.
 
-    A buffer that is a whole block passes through untouched; smaller ones are joined once. Holds less than one block.
+    A buffer that is exactly one block is not copied. Smaller buffers are copied once, when they are joined. Less than
+    one block is ever buffered.
     """
 
     def __init__(self, block_bytes: int = BLOCK_BYTES) -> None:

@@ -51,7 +51,7 @@ class ContentValidator:
         return min(self.rules.bytes_max or DOCUMENT_BYTES_MAX, DOCUMENT_BYTES_MAX)
 
     def check_key_and_headers(self, key: str, headers: ObjectHeaders) -> None:
-        """Checks the key and headers. Raises InvalidArgument objects.rule_broken, as all these checks do."""
+        """Checks the key and headers. Like the other checks, it raises InvalidArgument objects.rule_broken."""
         if self.key is not None and not self.key.matches(key):
             raise _build_violation("object.key", KEY, f"keys that match {self.rules.key}")
         if self.rules.plain_keys and not PLAIN_PATH.holds(key):
@@ -66,7 +66,11 @@ class ContentValidator:
             raise self._build_type_error("object.content-type")
 
     def check_upload(self, key: str, headers: ObjectHeaders, encryption: Encryption | None) -> None:
-        """Checks a new multipart upload. Its parts are inspected on completion, without the customer's key."""
+        """Checks the key, headers and encryption of a new multipart upload.
+
+        SSE-C is refused if the rules inspect content. Parts are inspected on completion, when the customer's key is
+        unavailable.
+        """
         self.check_key_and_headers(key, headers)
         if self.inspects_content and encryption is not None and encryption.mode is EncryptionMode.CUSTOMER_KEY:
             allowed = "SSE-C objects only as single-part uploads, because encrypted parts cannot be inspected"
@@ -118,7 +122,10 @@ def _get_encoding(headers: ObjectHeaders) -> str:
 
 
 def _decompress(headers: ObjectHeaders, data: bytes, at_most: int, rule: str) -> bytes:
-    """Returns the first `at_most` bytes of `data` after decompression. For SCHEMA, `data` is the whole object."""
+    """Decompresses up to `at_most` bytes of gzip-encoded data. Other data is returned unchanged.
+
+    Raises InvalidArgument for invalid gzip. If `rule` is SCHEMA, `data` must be the whole object.
+    """
     if _get_encoding(headers) != "gzip" or not data:
         return data
     decompressor = zlib.decompressobj(zlib.MAX_WBITS | 16)

@@ -26,7 +26,7 @@ def update(value: int, data: Buffer) -> int:
 
 
 def install(better: Update) -> bool:
-    """Switches to `better`. Returns False and changes nothing if it computes a wrong check value."""
+    """Makes `better` the CRC implementation. Returns False and changes nothing if it fails the test vector."""
     if better(0, CHECK_INPUT) != CHECK_VALUE:
         return False
     _installed[:] = [better]

@@ -45,7 +45,10 @@ def table_length(plain_length: int) -> int:
 
 
 def compress(data: Buffer, level: int, *, length_max: int) -> list[bytes] | None:
-    """Returns the pieces of the stream, or None as soon as it is longer than `length_max`. Releases the GIL."""
+    """Compresses the data, and returns the zstd frames followed by the seek table.
+
+    Returns None as soon as the output would exceed `length_max` bytes. Releases the GIL.
+    """
     view = memoryview(data)
     compressor = zstandard.ZstdCompressor(level=level, write_content_size=True)
     remaining = length_max - table_length(len(view))

@@ -66,7 +66,7 @@ def decode_headers(encoded: bytes) -> ObjectHeaders:
 
 
 def initiator_of(encoded: bytes) -> str:
-    """Returns an upload's initiator, or an empty string if it is the owner. Raises as `decode_headers` does."""
+    """Returns the user who started an upload, or "" if its owner did. Raises as `decode_headers` does."""
     return str(split_headers(encoded).more.get("initiator", "")) if encoded[:1] == FORMAT_WITH_MORE else ""
 
 
@@ -76,7 +76,10 @@ def decode_if_extended(encoded: bytes) -> ObjectHeaders:
 
 
 def origin_of(encoded: bytes, stamp: int) -> Origin | None:
-    """Returns an imported version's origin, or None unless it matches `stamp`. Copies may share the headers."""
+    """Returns the original version ID, timestamp and ETag of an imported version, or None.
+
+    A copy may inherit these headers. They therefore count only if their timestamp equals `stamp`, the version's own.
+    """
     origin = decode_if_extended(encoded).origin if b'"origin":[' in encoded else None
     return origin if origin is not None and origin.stamp == stamp else None
 

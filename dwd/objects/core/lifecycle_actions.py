@@ -24,17 +24,23 @@ STANDARD = "STANDARD"
 INTELLIGENT = "INTELLIGENT_TIERING"
 ARCHIVES = ("GLACIER", "DEEP_ARCHIVE")
 CHEAPER = ("STANDARD_IA", INTELLIGENT, "ONEZONE_IA", "GLACIER_IR", *ARCHIVES)
-"""The target classes of transitions. Objects move only to later ones; all other classes come first."""
+"""The storage classes that a transition can target, in order.
+
+An object moves only to a class later in this list. A class that is not listed counts as coming before all of these.
+"""
 
 
 @frozen
 class Calendar:
-    """Computes due times. Real days end at midnight UTC; days shortened for drills are not rounded."""
+    """Computes when lifecycle actions are due.
+
+    Due times are rounded up to midnight UTC, unless `day_ms` has been shortened for a drill.
+    """
 
     day_ms: int = DAY_MS
 
     def due_ms(self, since_ms: int, days: int) -> int:
-        """Returns the time at which that many days have passed."""
+        """Returns the due time of an action that runs `days` days after `since_ms`."""
         due = since_ms + days * self.day_ms
         return -(-due // DAY_MS) * DAY_MS if self.day_ms == DAY_MS else due
 
@@ -47,7 +53,10 @@ REAL_DAYS = Calendar()
 
 @frozen
 class VersionFacts:
-    """What rules need to know of a version. `noncurrent_ms` is when it was superseded, or None for the latest."""
+    """The attributes of an object version that lifecycle rules test.
+
+    `noncurrent_ms` is when the version was superseded, or None for the latest version.
+    """
 
     key: str
     size: int
@@ -68,7 +77,7 @@ class Kind(IntEnum):
     DELETE = 0
     """Deletes the version permanently."""
     MOVE = 1
-    """Moves it to another storage class."""
+    """Moves the version to another storage class."""
     HIDE = 2
     """Adds a delete marker."""
 
@@ -96,7 +105,7 @@ def due_action(
 
 
 def pick_winning_action(due: Iterable[Due]) -> Due | None:
-    """Returns the action that wins if all are due."""
+    """Returns the action with the highest precedence among the given due actions."""
     return min(due, key=lambda action: (action.kind, -_rank_class(action.storage_class), action.at_ms), default=None)
 
 
@@ -108,14 +117,14 @@ def all_actions(
         if not rule.enabled:
             continue
         if version.marker:
-            yield from _expire_marker(rule, version, calendar)
+            yield from _plan_marker_expiry(rule, version, calendar)
         elif rule.filter.matches(version.key, version.size, version.tags):
             small = _list_classes_excluded_by_size(rules.small_objects, rule, version)
             if version.noncurrent_ms is None:
-                yield from _expire_latest(rule, version, calendar, keeps_versions=keeps_versions)
+                yield from _plan_expiry(rule, version, calendar, keeps_versions=keeps_versions)
                 moves, since, newer = rule.moves, version.written_ms, 0
             else:
-                yield from _expire_noncurrent(rule, version, version.noncurrent_ms, calendar)
+                yield from _plan_noncurrent_expiry(rule, version, version.noncurrent_ms, calendar)
                 moves, since, newer = rule.noncurrent_moves, version.noncurrent_ms, version.newer
             for move in moves:
                 if newer >= move.kept and move.storage_class not in small and _is_to_cheaper_class(version, move):
@@ -139,23 +148,23 @@ def upload_abort_due(rules: Rules, key: str, begun_ms: int, calendar: Calendar =
     return min(actions, key=lambda action: action.at_ms, default=None)
 
 
-def _expire_latest(rule: Rule, version: VersionFacts, calendar: Calendar, *, keeps_versions: bool) -> Iterator[Due]:
+def _plan_expiry(rule: Rule, version: VersionFacts, calendar: Calendar, *, keeps_versions: bool) -> Iterator[Due]:
     if rule.expires is not None:
         kind = Kind.HIDE if keeps_versions else Kind.DELETE
         yield Due(kind=kind, at_ms=calendar.when_ms(rule.expires, version.written_ms), rule=rule.id)
 
 
-def _expire_noncurrent(rule: Rule, version: VersionFacts, since_ms: int, calendar: Calendar) -> Iterator[Due]:
+def _plan_noncurrent_expiry(rule: Rule, version: VersionFacts, since_ms: int, calendar: Calendar) -> Iterator[Due]:
     if rule.noncurrent_days is not None and version.newer >= rule.noncurrent_kept:
         yield Due(kind=Kind.DELETE, at_ms=calendar.due_ms(since_ms, rule.noncurrent_days), rule=rule.id)
 
 
-def _expire_marker(rule: Rule, marker: VersionFacts, calendar: Calendar) -> Iterator[Due]:
+def _plan_marker_expiry(rule: Rule, marker: VersionFacts, calendar: Calendar) -> Iterator[Due]:
     """Yields the rule's actions for a delete marker. Tag and size filters never match a marker."""
     if not rule.filter.matches_key(marker.key) or rule.filter.tests_tags_or_size:
         return
     if marker.noncurrent_ms is not None:
-        yield from _expire_noncurrent(rule, marker, marker.noncurrent_ms, calendar)
+        yield from _plan_noncurrent_expiry(rule, marker, marker.noncurrent_ms, calendar)
     elif marker.alone and rule.sweeps_markers:
         yield Due(kind=Kind.DELETE, at_ms=marker.written_ms, rule=rule.id)
     elif marker.alone and rule.expires is not None:

@@ -112,7 +112,10 @@ class PackedBlock:
     """Maps a range of object data to the stored bytes of a block, and decodes those bytes."""
 
     def __init__(self, *, packing: int, length: int, plain_length: int, position: int, cipher: AESGCM | None) -> None:
-        """Raises VersionRefused for an unknown packing, or Corrupt for inconsistent lengths."""
+        """Validates the block's format and lengths.
+
+        Raises VersionRefused for an unknown `packing`, or Corrupt for inconsistent lengths.
+        """
         if packing & ~_KNOWN:
             raise VersionRefused("objects.packing_unknown", f"a block has an unknown packing format ({packing})")
         if bool(packing & SEALED) != (cipher is not None):
@@ -135,20 +138,26 @@ class PackedBlock:
             )
 
     def table_span(self) -> tuple[int, int] | None:
-        """Returns the stored range that `read_table` needs for partial reads, or None for an uncompressed block."""
+        """Returns the stored byte range that contains the seek table, or None for an uncompressed block.
+
+        A partial read fetches this range first, and passes it to `read_table`.
+        """
         if not self._is_compressed:
             return None
-        return self._to_stored_range(*self._table())
+        return self._to_stored_range(*self._table_range())
 
     def read_table(self, data: Buffer) -> frames.Frames:
         """Parses the seek table from the bytes of `table_span`. Raises Corrupt."""
-        start, end = self._table()
+        start, end = self._table_range()
         return frames.read_table(
-            self._open(data, start, end), plain_length=self._plain_length, stream_length=self._stream_length
+            self._decrypt(data, start, end), plain_length=self._plain_length, stream_length=self._stream_length
         )
 
     def span(self, start: int, end: int, table: frames.Frames | None) -> tuple[int, int]:
-        """Returns the stored range that holds [start, end). A compressed block without `table` is read whole."""
+        """Returns the stored byte range needed to decode the block's original bytes [start, end).
+
+        For a compressed block, that is the whole block unless its seek `table` is given.
+        """
         if self._is_compressed:
             if table is None:
                 return 0, self._length
@@ -158,24 +167,24 @@ class PackedBlock:
     def unpack(self, data: Buffer, start: int, end: int, table: frames.Frames | None) -> Buffer:
         """Decodes [start, end) from the bytes that `span` selected. Raises Corrupt. Run it on a thread."""
         if not self._is_compressed:
-            return self._open(data, start, end)
+            return self._decrypt(data, start, end)
         if table is None:
-            stream = self._open(data, 0, self._stream_length)
-            tail, _ = self._table()
+            stream = self._decrypt(data, 0, self._stream_length)
+            tail, _ = self._table_range()
             table = frames.read_table(
                 memoryview(stream)[tail:], plain_length=self._plain_length, stream_length=self._stream_length
             )
             first, last = table.span(start, end)
             return table.unpack(memoryview(stream)[first:last], start, end)
-        return table.unpack(self._open(data, *table.span(start, end)), start, end)
+        return table.unpack(self._decrypt(data, *table.span(start, end)), start, end)
 
-    def _table(self) -> tuple[int, int]:
+    def _table_range(self) -> tuple[int, int]:
         return self._stream_length - frames.table_length(self._plain_length), self._stream_length
 
     def _to_stored_range(self, start: int, end: int) -> tuple[int, int]:
         return (start, end) if self._seal is None else self._seal.span(start, end)
 
-    def _open(self, data: Buffer, start: int, end: int) -> Buffer:
+    def _decrypt(self, data: Buffer, start: int, end: int) -> Buffer:
         if self._seal is not None:
             return self._seal.open(data, start, end)
         if len(data) != end - start:

@@ -45,7 +45,7 @@ def record_count(length: int) -> int:
 
 
 def unsealed_length(length: int) -> int:
-    """Inverts `sealed_length`. Raises Corrupt for a length that no sealed block has."""
+    """Returns the size before encryption of an encrypted block. Raises Corrupt for an impossible `length`."""
     plain = length - -(-length // SEALED_BYTES) * TAG_BYTES
     if plain <= 0 or sealed_length(plain) != length:
         raise Corrupt("objects.record_damaged", f"an encrypted block of {length} bytes is truncated")
