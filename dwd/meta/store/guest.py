@@ -46,7 +46,10 @@ class GuestDatabases:
             self._close_readers(group)
 
     def update_replicas(self, groups: Mapping[GroupId, tuple[int, int]]) -> None:
-        """Replaces the set of working replicas. `groups` maps each to its live number and active version."""
+        """Replaces the set of working replicas.
+
+        `groups` maps each group to its generation number and active version.
+        """
         self.sound = {group: version for group, (_, version) in groups.items()}
         for group in self._numbers.keys() - groups.keys():
             del self._numbers[group]

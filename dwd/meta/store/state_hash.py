@@ -228,6 +228,7 @@ class StateHasher:
         return Scan(finished=False, rows=len(rows))
 
     def _begin(self, table: str) -> _Progress:
+        """Prepares the statements that scan a table in primary key order."""
         columns = list(self._connection.execute("SELECT name, pk, cid FROM pragma_table_info(?)", (table,)))
         keyed = sorted((place, name, cid) for name, place, cid in columns if place)
         if not keyed:
