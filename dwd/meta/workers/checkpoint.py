@@ -125,7 +125,10 @@ class CheckpointWorker:
         return Progress.IDLE
 
     def _needs_check(self, group: GroupId) -> bool:
-        """Returns False for a healthy follower, which has no work. This avoids building its costly status."""
+        """Returns whether the group may need work.
+
+        Healthy followers are skipped, because building their status is costly.
+        """
         if self._host.leads(group) or group in self._watched or group in self._checker.to_rescan:
             return True
         return not self._host.serves(group) or self._checker.get_corruption(group) is not None
@@ -195,6 +198,7 @@ class CheckpointWorker:
         ]
 
     async def _ask(self, group: GroupId, member: Member, index: LogIndex) -> StateReport:
+        """Fetches a member's state report for the checkpoint at `index`."""
         if member.node == self._node:
             return await self._checker.report_state(group, member.replica, index)
         return await self._peers.report_state(member.node, group, member.replica, index, seconds=ASK_SECONDS)
