@@ -198,6 +198,7 @@ class Router:
             )
 
     def _learn(self, group: GroupId, error: NotLeader, attempts: _Attempts, target: NodeId) -> None:
+        """Records a NotLeader reply, and remembers the leader that it names for the next attempt."""
         leader = NodeId(error.leader_node)
         attempts.record_failure(target, error)
         if leader and leader != target:

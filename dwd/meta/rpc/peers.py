@@ -71,6 +71,7 @@ class GrpcPeers:
         await self._links.close()
 
     async def _ask(self, node: NodeId, request: meta_pb2.Request, size: int, deadline: float) -> meta_pb2.Reply:
+        """Sends the request to the node and returns the reply. Raises the error that the reply contains, if any."""
         try:
             link = self._links.to(node)
         except NotFound as error:
