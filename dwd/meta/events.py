@@ -13,7 +13,9 @@ from dwd.meta.core.receipt import Receipt
 
 
 class Proposing(Protocol):
-    async def control(self, command: ControlCommand, *, deadline: float, fence: Fence | None = None) -> Receipt: ...
+    async def control(self, command: ControlCommand, *, deadline: float, fence: Fence | None = None) -> Receipt:
+        """Proposes a command to the control group."""
+        ...
 
 
 async def record(meta: Proposing, event: RecordEvent, *, deadline: float, fence: Fence | None = None) -> None:

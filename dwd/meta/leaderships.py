@@ -34,7 +34,9 @@ class LeadingHost(Protocol):
 class Leaderships(Protocol):
     """Lists and transfers the Raft leaderships of any node, including this one. Methods raise RPC errors."""
 
-    async def tell(self, node: NodeId, *, seconds: float) -> Leading: ...
+    async def tell(self, node: NodeId, *, seconds: float) -> Leading:
+        """Returns the groups that the node leads, and the eligible successors in each group."""
+        ...
 
     async def hand_over(self, node: NodeId, group: GroupId, to: NodeId, *, seconds: float) -> None:
         """Transfers the group's leadership from `node` to `to`, and waits for it to complete."""

@@ -42,9 +42,9 @@ class StateCheckPeers(Protocol):
         self, node: NodeId, group: GroupId, replica: ReplicaId, reason: str, *, seconds: float
     ) -> None: ...
 
-    async def suspect(
-        self, node: NodeId, group: GroupId, replica: ReplicaId, reason: str, *, seconds: float
-    ) -> None: ...
+    async def suspect(self, node: NodeId, group: GroupId, replica: ReplicaId, reason: str, *, seconds: float) -> None:
+        """Tells the node that a replica of the group may have diverged."""
+        ...
 
 
 class StateChecker:

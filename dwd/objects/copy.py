@@ -91,9 +91,7 @@ async def copy(
     acl: AclSpec | None = None,
     deadline: float,
 ) -> ObjectInfo:
-    """Copies an object.
-
-    By default, the copy keeps the source's checksum algorithm. If a new checksum is requested, the data is rewritten.
+    """Copies an object. The source's checksum algorithm is the default; requesting a new one rewrites the data.
 
     Raises NotFound objects.no_such_key, Conflict objects.precondition_failed or InvalidArgument objects.too_large. An
     invalid key also raises InvalidArgument.

@@ -62,7 +62,9 @@ class Membership(Protocol):
 
     def hibernates(self, group: GroupId) -> bool: ...
 
-    def missing(self, group: GroupId) -> Mapping[NodeId, Absence]: ...
+    def missing(self, group: GroupId) -> Mapping[NodeId, Absence]:
+        """Returns the member nodes whose replica of the group is missing."""
+        ...
 
     async def change(
         self, group: GroupId, change: ConfigurationChange | JointChange, *, deadline: float

@@ -4,7 +4,8 @@ Text: "KIND:base64", where a composite one ends in "-N" (N parts), as S3 shows i
 the parts' raw checksums one after another. A full-object CRC is combined from the parts' CRCs and lengths.
 
 Hazard: release 1.1 cannot read or list an object whose KIND it does not know, and another region may still run it. So
-the newer algorithms are wrapped as "SHA256:KIND:base64-1". Release 1.1 calls that composite, which clients skip.
+the newer algorithms are wrapped as "SHA256:KIND:base64-1". Release 1.1 reads that as a composite checksum, which
+clients do not verify.
 
 Source: Amazon S3 User Guide, "Checking object integrity"; CRC combination as in zlib's crc32_combine: appending n bytes
 multiplies the CRC by x^(8n) modulo the polynomial, found by squaring matrices over GF(2).
