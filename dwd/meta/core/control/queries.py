@@ -150,7 +150,7 @@ class BoxesAnswer:
 
 @frozen
 class ListBoxes(Query[BoxesAnswer]):
-    """Lists one kind of secret that the cluster keyring encrypts, by name after `after`."""
+    """Lists the secrets of one kind that the cluster keyring encrypts, in name order, starting after `after`."""
 
     kind: BoxKind
     after: str = ""

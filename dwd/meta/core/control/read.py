@@ -113,7 +113,7 @@ def topology(reader: Reader) -> queries.Topology:
     return queries.Topology(
         cluster=cluster(reader),
         nodes=tuple(_node(row) for row in reader.rows("SELECT * FROM nodes ORDER BY node")),
-        devices=tuple(_device(row) for row in reader.rows("SELECT * FROM devices ORDER BY device")),
+        devices=tuple(_decode_device(row) for row in reader.rows("SELECT * FROM devices ORDER BY device")),
         layouts=tuple(
             LayoutRow(epoch=LayoutEpoch(e), layout=layout, applied=Stamp(applied), retired=bool(retired))
             for e, layout, applied, retired in reader.rows(
@@ -172,7 +172,7 @@ def _node(row: Row) -> NodeRow:
     )
 
 
-def _device(row: Row) -> DeviceRow:
+def _decode_device(row: Row) -> DeviceRow:
     state = DeviceState(row[4])
     return DeviceRow(
         device=DeviceId(row[0]),
@@ -206,12 +206,12 @@ _BUCKETS_WITH_DOCUMENTS = _BUCKETS.format(
 _VERSIONING = {None: Versioning.OFF, documents.ENABLED: Versioning.ENABLED, documents.SUSPENDED: Versioning.SUSPENDED}
 
 
-def _buckets(reader: Reader) -> LiteralString:
+def _bucket_select_sql(reader: Reader) -> LiteralString:
     """Returns the SELECT statement for buckets that fits the control group's active version."""
     return _BUCKETS_WITH_DOCUMENTS if documents.is_supported(reader) else _PLAIN_BUCKETS
 
 
-def _bucket(row: Row) -> BucketRow:
+def _decode_bucket(row: Row) -> BucketRow:
     return BucketRow(
         name=row[0],
         owner=row[1],
@@ -231,28 +231,28 @@ def _bucket(row: Row) -> BucketRow:
 
 
 def bucket(reader: Reader, name: str) -> BucketRow | None:
-    row = reader.row(_buckets(reader) + " WHERE name = ?", (name,))
-    return None if row is None else _bucket(row)
+    row = reader.row(_bucket_select_sql(reader) + " WHERE name = ?", (name,))
+    return None if row is None else _decode_bucket(row)
 
 
 def deleting_buckets(reader: Reader) -> tuple[BucketRow, ...]:
     """Returns the buckets that are being deleted. There are few, however many buckets exist."""
     rows = reader.rows(
-        _buckets(reader) + " WHERE state = ? ORDER BY name",
+        _bucket_select_sql(reader) + " WHERE state = ? ORDER BY name",
         (BucketState.DELETING,),
     )
-    return tuple(_bucket(row) for row in rows)
+    return tuple(_decode_bucket(row) for row in rows)
 
 
 def buckets(reader: Reader, query: queries.ListBuckets) -> queries.BucketsAnswer:
     limit = max(1, min(query.limit, PAGE_MAX))
     rows = list(
         reader.rows(
-            _buckets(reader) + " WHERE name > ?1 AND (?2 = '' OR owner = ?2) ORDER BY name LIMIT ?3",
+            _bucket_select_sql(reader) + " WHERE name > ?1 AND (?2 = '' OR owner = ?2) ORDER BY name LIMIT ?3",
             (query.after, query.owner, limit + 1),
         )
     )
-    return queries.BucketsAnswer(buckets=tuple(_bucket(row) for row in rows[:limit]), more=len(rows) > limit)
+    return queries.BucketsAnswer(buckets=tuple(_decode_bucket(row) for row in rows[:limit]), more=len(rows) > limit)
 
 
 def _decode_user(row: Row) -> UserRow:

@@ -64,7 +64,7 @@ def account_of(reader: Reader, name: str) -> Account:
 
 
 def names(reader: Reader) -> list[str]:
-    """Returns the names that have an account."""
+    """Returns the bucket names that have an account of replicated protections."""
     statement = "SELECT name FROM accounts WHERE kind = ? AND name GLOB ? ORDER BY 1"
     rows = reader.rows(statement, (AccountKind.USER, f"{PROTECTIONS}*")) if is_replicated(reader) else ()
     return [name.removeprefix(PROTECTIONS) for (name,) in rows]
@@ -162,10 +162,11 @@ def find_unapplied_account(reader: Reader, name: str) -> Account | None:
 def _diff_notes(
     reader: Reader, name: str, notes: Notes, before: Classification, after: Classification
 ) -> dict[str, str | None]:
-    """Returns the changes to the notes that turn `before` into `after`. None removes a note.
+    """Returns the changes to the account's notes that turn `before` into `after`. A value of None removes a note.
 
-    A copy of the cluster's hold gets no note, so that it ends with that hold. A new hold or retention notes the labels
-    of its class again, so that a concurrent removal of a label does not leave it without objects.
+    A bucket's copy of a cluster-wide hold gets no note, so that the copy ends with the original. A new hold or
+    retention rewrites the notes for the labels of its data class. Otherwise a concurrent label removal could leave it
+    protecting no objects.
     """
     cluster = UNCLASSIFIED if name == ALL_BUCKETS else stored.read_cluster_wide(reader)
     old, new, noted = entries(before), entries(after), {note.name for note in notes.kept}

@@ -24,7 +24,7 @@ TOGETHER_VERSION = 16
 RECORDS_MAX = 200_000
 PAGE_MAX = 1_000
 PAGE_BYTES = 512 * 1024
-"""A page ends with the record that takes it past this."""
+"""A page ends with the first record that brings its total size above this many bytes."""
 _TABLE = """
 CREATE TABLE records (
     path TEXT PRIMARY KEY,

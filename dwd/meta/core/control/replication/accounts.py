@@ -102,7 +102,10 @@ def update_pending_flag(control: Control, account: Account) -> None:
 
 
 def page(reader: Reader, query: ListAccounts) -> AccountsAnswer:
-    """Answers ListAccounts. Each bucket is preceded by its protections, and those by the cluster-wide ones."""
+    """Returns a page of changed accounts.
+
+    A bucket's protections come before the bucket's own account. The cluster-wide protections come before both.
+    """
     statement = f"{_SELECT} WHERE revoked = ? AND changed > ? ORDER BY changed"
     changed = reader.rows(statement, (int(query.revoked), query.after)) if is_replicated(reader) else ()
     rows, until, more = _take_page(changed, partial(_read_protections, reader))
@@ -112,7 +115,7 @@ def page(reader: Reader, query: ListAccounts) -> AccountsAnswer:
 
 
 def summary(reader: Reader) -> AccountsSummary:
-    """Answers SumAccounts."""
+    """Returns the digest of all accounts, and some of the buckets that this region must still create or delete."""
     if not is_replicated(reader):
         return AccountsSummary(digest=b"", head=Stamp(0), unsettled=())
     ((digest, head),) = reader.rows("SELECT digest, head FROM account_sums")

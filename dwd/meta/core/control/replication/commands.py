@@ -60,7 +60,7 @@ class GetCharter(Query[CharterRow]):
 
 
 class AccountKind(IntEnum):
-    """The kind of resource that an account describes."""
+    """The kind of resource whose state is replicated between regions as an `Account`."""
 
     USER = 0
     KEY = 1
@@ -86,14 +86,17 @@ class MergeAccount:
 
     account: Account
     box: bytes = field(default=b"", repr=False)
-    """A secret of an access key, or a fresh key for a bucket new here, encrypted with this cluster's keyring."""
+    """A secret encrypted with this cluster's keyring.
+
+    For an access key it is the secret key. For a bucket that this region does not have yet, it is a new encryption key.
+    """
     profile: str = ""
     """The redundancy profile to use if the merge creates a bucket in this region."""
 
 
 @frozen
 class ReviveBucket:
-    """Undoes a bucket's deletion in all regions, because it holds objects here."""
+    """Undoes a bucket's deletion in all regions, because the bucket still holds objects in this region."""
 
     name: str
     identity: int

@@ -45,7 +45,7 @@ def vote(control: Control, command: VoteOnCharter) -> None:
 
 
 def charter_row(reader: Reader) -> CharterRow:
-    """Answers GetCharter."""
+    """Returns the stored federation config and this region's Paxos votes on the next config."""
     statement = "SELECT own, revision, charter, promised, accepted, proposal FROM charter"
     row = reader.row(statement) if schema.is_supported(reader) else None
     if row is None:

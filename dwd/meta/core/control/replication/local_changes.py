@@ -1,4 +1,7 @@
-"""Records local changes to users, keys and buckets in their accounts, in the same transaction."""
+"""Records local changes to users, keys and buckets for replication to other regions.
+
+Each resource has an account, a CRDT map of its state. The account is updated in the same transaction as the resource.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,10 @@ from dwd.meta.core.tx import At
 
 NOTIFICATION = "notification"
 REGIONAL_DOCUMENTS = frozenset({NOTIFICATION, SEEDED})
-"""Documents that are not replicated. A webhook belongs to one region, which notifies it of all regions' writes."""
+"""The kinds of bucket documents that are not replicated.
+
+A webhook is configured in one region only. That region notifies the webhook of the writes made in every region.
+"""
 Changes = dict[str, str | None]
 
 
@@ -58,7 +64,7 @@ def track(control: Control, command: commands.ControlCommand, at: At) -> None:  
         case commands.CreateUser():
             _record_new_user(control, command.name, at)
         case commands.SetUserState():
-            _edit(
+            _edit_account(
                 control,
                 AccountKind.USER,
                 command.name,
@@ -66,7 +72,7 @@ def track(control: Control, command: commands.ControlCommand, at: At) -> None:  
                 at,
             )
         case commands.DeleteUser():
-            _edit(
+            _edit_account(
                 control,
                 AccountKind.USER,
                 command.name,
@@ -77,9 +83,9 @@ def track(control: Control, command: commands.ControlCommand, at: At) -> None:  
             _record_new_key(control, command.access_key, at)
         case commands.SetAccessKeyState():
             changes = _encode_status(control, Entity.KEY, command.access_key, command.standing)
-            _edit(control, AccountKind.KEY, command.access_key, changes, at)
+            _edit_account(control, AccountKind.KEY, command.access_key, changes, at)
         case commands.DeleteAccessKey():
-            _edit(
+            _edit_account(
                 control,
                 AccountKind.KEY,
                 command.access_key,
@@ -89,16 +95,20 @@ def track(control: Control, command: commands.ControlCommand, at: At) -> None:  
         case commands.CreateBucket():
             _record_new_bucket(control, command.name, at)
         case commands.SetBucketAtRest():
-            _edit(control, AccountKind.BUCKET, command.name, {AT_REST: _encode_at_rest(control, command.name)}, at)
+            _edit_account(
+                control, AccountKind.BUCKET, command.name, {AT_REST: _encode_at_rest(control, command.name)}, at
+            )
         case SetBucketDocument() if _is_replicated_whole(control, command):
-            _edit(control, AccountKind.BUCKET, command.bucket, _encode_document(command.kind, command.document), at)
+            _edit_account(
+                control, AccountKind.BUCKET, command.bucket, _encode_document(command.kind, command.document), at
+            )
         case commands.FinishDeleteBucket():
             _record_bucket_deletion(control, command.name, at)
         case _:
-            _track_named_keys(control, command, at)
+            _record_named_key_change(control, command, at)
 
 
-def _track_named_keys(control: Control, command: commands.ControlCommand, at: At) -> None:
+def _record_named_key_change(control: Control, command: commands.ControlCommand, at: At) -> None:
     if isinstance(command, commands.CreateNamedKey):
         named_keys.reconcile(control, command.name, at, is_new=True)
     elif isinstance(command, commands.SetNamedKeyState):
@@ -117,7 +127,7 @@ def _is_replicated_whole(control: Control, command: SetBucketDocument) -> bool:
 
 def _record_new_user(control: Control, name: str, at: At) -> None:
     ((admin, standing),) = control.tx.rows("SELECT admin, standing FROM users WHERE name = ?", (name,))
-    _edit(
+    _edit_account(
         control,
         AccountKind.USER,
         name,
@@ -131,7 +141,7 @@ def _record_new_key(control: Control, name: str, at: At) -> None:
     if not accounts.find(control.tx, AccountKind.USER, user).notes.values(BORN):
         _record_new_user(control, user, at)  # a deleted user, whose row remains because it owns buckets
     birth = min(note.dot for note in accounts.find(control.tx, AccountKind.USER, user).notes.kept if note.name == BORN)
-    _edit(
+    _edit_account(
         control,
         AccountKind.KEY,
         name,
@@ -148,7 +158,7 @@ def _record_new_bucket(control: Control, name: str, at: At) -> None:
             changes |= _encode_document(entry.kind, entry.document)
     control.tx.run("INSERT INTO bucket_identities VALUES (?, ?)", (name, accounts.upcoming_dot(control.tx, at)))
     control.touched.add(Part.BUCKETS)
-    _edit(control, AccountKind.BUCKET, name, changes, at)
+    _edit_account(control, AccountKind.BUCKET, name, changes, at)
 
 
 def _record_bucket_deletion(control: Control, name: str, at: At) -> None:
@@ -160,7 +170,7 @@ def _record_bucket_deletion(control: Control, name: str, at: At) -> None:
         accounts.update_pending_flag(control, account)
 
 
-def _edit(control: Control, kind: AccountKind, name: str, changes: Changes, at: At) -> None:
+def _edit_account(control: Control, kind: AccountKind, name: str, changes: Changes, at: At) -> None:
     identity = accounts.identity_of(control.tx, name) if kind is AccountKind.BUCKET else 0
     accounts.edit(control, accounts.find(control.tx, kind, name, identity), changes, at)
 
@@ -170,7 +180,7 @@ def _encode_status(control: Control, kind: Entity, name: str, standing: int) -> 
 
 
 def _encode_state(control: Control, kind: Entity, name: str, standing: int = Standing.ENABLED) -> Changes:
-    """Returns the notes of a user or a key that was just created or deleted."""
+    """Returns the account entries for the attributes and status of a just-created or just-deleted user or key."""
     attributes = iam.notes_of(control.tx, kind, name) if iam_table.is_supported(control.tx) else {}
     return attributes | _encode_status(control, kind, name, standing)
 
