@@ -36,6 +36,7 @@ class MemberReport:
 
     @property
     def sound(self) -> bool:
+        """Whether the member reported a state hash, found no corruption and is not quarantined."""
         return self.said is not None and bool(self.said.digest) and not self.said.rot and not self.said.quarantined
 
     @property
@@ -53,7 +54,11 @@ class DivergedReplica:
 
 @frozen
 class StateComparison:
-    """`right` lists the voters with the correct state. If that is unknown, it is empty and `disputed` says why."""
+    """The result of comparing the replicas' state hashes.
+
+    `right` lists the voters with the correct state, and is empty if no majority agrees. `disputed` then describes any
+    disagreement or corruption.
+    """
 
     right: tuple[NodeId, ...]
     wrong: tuple[DivergedReplica, ...]

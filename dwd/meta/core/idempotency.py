@@ -55,8 +55,9 @@ def upgrade(tx: Tx) -> None:
 def find_outcome(tx: Tx, once: Once, at: At) -> Outcome | None:
     """Returns the request's earlier outcome. On None, the caller applies the command and then calls `store_outcome`.
 
-    A receipt is wrapped in Conflict meta.answered_before (see `receipt_of`): the retry changed nothing, so its blocks
-    are not the object's. Conflict objects.idempotency_key_reused means that the key belongs to another request.
+    An earlier success is returned as Conflict meta.answered_before, from which `receipt_of` extracts the receipt. It is
+    an error because the retry changed nothing, so the object does not use the blocks that the retry uploaded. Conflict
+    objects.idempotency_key_reused means that the key belongs to another request.
     """
     row = tx.row("SELECT request, answered_ms, outcome FROM answered WHERE key = ?", (once.key,))
     if row is None or row[1] <= stamp_ms(at.stamp) - KEPT_MS:
@@ -96,7 +97,7 @@ def store_outcome(tx: Tx, once: Once, outcome: Outcome, at: At) -> None:
 
 
 def receipt_of(error: DwError) -> Receipt | None:
-    """Returns the receipt of an earlier command of the same request, or None for any other error."""
+    """Extracts the original receipt from a meta.answered_before error. Returns None for any other error."""
     receipt_hex = error.fields.get("receipt")
     if error.code != ANSWERED or not isinstance(receipt_hex, str):
         return None

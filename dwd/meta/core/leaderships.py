@@ -1,13 +1,13 @@
 """Plans Raft leadership transfers so that every node leads about the same number of groups.
 
 Invariants:
-* a move goes to a voter that is as fit to lead as the present leader, of the same priority and never a witness: the
-  leader itself says which those are;
+* leadership moves only to a voter that is as able to lead as the current leader, has the same priority and is not a
+  witness. Each leader reports which of its voters qualify;
 * nothing moves unless it narrows a difference of at least GAP groups between two nodes, so a balanced
   cluster stays as it is;
-* a node that should not lead (drained, slow disk, wrong clock) gives away what others can take, and is given nothing.
-* once the numbers are even, a busy shard goes to a quieter node, if needed in exchange for a quiet group. That leaves
-  the numbers as even as they were.
+* a node that should not lead (drained, slow disk, wrong clock) transfers every group it can, and receives none;
+* once the group counts are balanced, a busy shard's leadership moves to a less loaded node. If needed, a quiet group
+  moves the other way, so that the counts stay balanced.
 
 The largest surplus moves first, along the shortest chain of transfers. For example, n1 can relieve n3 only
 through n2 when no group has both among its voters. Source: this is balancing of unit jobs by augmenting paths (Harvey,
@@ -30,7 +30,7 @@ RELIEF = 0.8
 
 @frozen
 class LedGroup:
-    """A group. `fit` lists the nodes that could lead it as well as its current leader."""
+    """A Raft group that a node leads. `fit` lists the other nodes that are equally suitable as its leader."""
 
     group: GroupId
     fit: tuple[NodeId, ...]
@@ -38,7 +38,7 @@ class LedGroup:
 
 @frozen
 class Leading:
-    """The groups that a node leads. A `reluctant` node has a slow disk or a wrong clock, and gives them away."""
+    """The groups that a node leads. A `reluctant` node has a slow disk or a wrong clock, and should lead no groups."""
 
     groups: tuple[LedGroup, ...]
     reluctant: bool = False
@@ -59,9 +59,10 @@ def plan_moves(
     loads: Mapping[GroupId, float] | None = None,
     moves_max: int,
 ) -> tuple[Move, ...]:
-    """Plans at most `moves_max` transfers, moving each group at most once.
+    """Plans at most `moves_max` leadership transfers, moving each group at most once.
 
-    A chain or exchange that does not fit waits for the next plan. A chain that fits no plan is taken in parts.
+    Some transfers belong together: a chain through several nodes, or a swap between two. If such a set would exceed the
+    limit, it waits for the next plan. A chain that is itself longer than `moves_max` is spread over several plans.
 
     `takers` are the nodes that may lead, and `resting` the groups that must not move now. `loads` holds the operations
     per second of busy groups.
@@ -121,11 +122,11 @@ class _Balance:
             for group in sorted(self._movable[source].keys() & self._loads.keys()):
                 fit = self._takers.intersection(self._movable[source][group])
                 for target in sorted(fit, key=lambda n: (self._load[n], self._count[n], n)):
-                    if moves := self._plan_relief(Move(group=group, source=source, target=target)):
+                    if moves := self._plan_move_or_swap(Move(group=group, source=source, target=target)):
                         return moves
         return []
 
-    def _plan_relief(self, move: Move) -> list[Move]:
+    def _plan_move_or_swap(self, move: Move) -> list[Move]:
         source, target, shifted = move.source, move.target, self._loads[move.group]
         moves = [move]
         if self._count[target] >= self._count[source]:
@@ -141,7 +142,7 @@ class _Balance:
         return moves if after <= RELIEF * self._load[source] else []
 
     def _find_chain(self, source: NodeId, searched: set[NodeId]) -> list[Move]:
-        """Returns the shortest chain to the reachable node that leads the fewest groups.
+        """Returns the shortest chain of transfers from `source` to the reachable node that leads the fewest groups.
 
         That node must lead at least GAP fewer than the source, unless the source may not lead. If there is no chain,
         the visited nodes are added to `searched`. Later searches can skip them, because their sources lead no more
@@ -169,9 +170,10 @@ class _Balance:
 
 
 def _rank_group(group: GroupId) -> tuple[bool, GroupId]:
-    """Returns a sort key that puts shards last.
+    """Returns a sort key that makes shards the last groups to be transferred.
 
-    Transferring a shard delays clients, and a new cluster's clients call the node that leads its shards.
+    Transferring a shard's leadership delays clients. Also, the clients of a new cluster connect to the node that
+    already leads its shards.
     """
     return group_kind(group) == "shard", group
 

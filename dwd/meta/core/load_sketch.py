@@ -26,7 +26,7 @@ class LoadSketch:
     bytes: int = 0
     seconds: float = 0.0
     hot: dict[str, list[int]] = field(default_factory=dict)
-    """The count and the error of each key."""
+    """Maps each hot key to its estimated count, and the most by which that estimate can be too high."""
     floor: int = 0
     sample: list[tuple[int, str]] = field(default_factory=list)
     bar: int = LOTS
@@ -64,7 +64,7 @@ class LoadSketch:
             self._trim_sample()
 
     def count_key_characters(self) -> int:
-        """Returns the length of all the keys that it holds."""
+        """Returns the total length of the hot keys and the sampled keys."""
         return sum(map(len, self.hot)) + sum(len(key) for _, key in self.sample)
 
     def _evict(self) -> None:

@@ -30,7 +30,7 @@ LOSSES_DEFAULT = 2
 """The default number of failures M to tolerate. A group has 2·min(M, 2) + 1 voters."""
 LOSSES_MAX = 2
 THREE_AND_TWO = "3+2"
-"""With this in its `voters_setting`, three of a shard's five voters hold data and two are witnesses."""
+"""A value for a shard's `voters_setting`: three of the five voters hold data, and two are witnesses."""
 DATA_VOTERS = 3
 LEARNERS_AT_ONCE = 16
 """How many learners join a large group in one step. Each step sends the full member list to every member."""
@@ -98,7 +98,7 @@ class LeaderView:
     reachable: Collection[NodeId]
     """Members that responded recently in this group, including the leader."""
     admissible: Collection[NodeId]
-    """Nodes that may be given a replica now: up, and not among those that just refused one."""
+    """The nodes that may get a replica now, because they are up and have not just refused a replica."""
 
 
 def voters_wanted(nodes: int, losses: int = LOSSES_DEFAULT) -> int:
@@ -152,12 +152,16 @@ def _choose_witnesses(
 
 
 def pin_of(topology: Topology, group: GroupId) -> Pin | None:
-    """Returns the membership that an operator pinned, or None if it is automatic. Raises Corrupt."""
+    """Returns the group's members as fixed by an operator, or None if they are chosen automatically. Raises Corrupt."""
     return decode_pin(group, topology.setting(setting_of(group)))
 
 
 def compute_target_members(topology: Topology, group: GroupId, present: Configuration) -> Desired:
-    """Returns the target membership: a resharding's, else the pinned one, else the best spread. Raises Corrupt."""
+    """Returns the members that the group should have.
+
+    A running split or merge decides first, then a membership that an operator pinned. Otherwise the voters are spread
+    over failure domains. Raises Corrupt if the pinned membership cannot be read.
+    """
     everywhere = group == CONTROL_GROUP
     if resharding := topology.shard_map.resharding_of(group):
         return _choose_resharding_members(resharding.voters, present)
@@ -194,11 +198,11 @@ def next_step(wanted: Desired, seen: LeaderView) -> Step | None:
         return None
     members = {m.node: m for m in seen.configuration.members}
     return (
-        _replace_lost(members, seen)
-        or _hand_over(wanted, members, seen)
-        or _exchange_voters(wanted, members, seen)
-        or _add(wanted, members, seen)
-        or _remove_learners(wanted, members)
+        _plan_replacement(members, seen)
+        or _plan_leader_transfer(wanted, members, seen)
+        or _plan_voter_changes(wanted, members, seen)
+        or _plan_additions(wanted, members, seen)
+        or _plan_learner_removal(wanted, members)
     )
 
 
@@ -220,7 +224,7 @@ def list_pending_changes(wanted: Desired, present: Configuration) -> tuple[tuple
     return tuple(pending)
 
 
-def _replace_lost(members: Mapping[NodeId, Member], seen: LeaderView) -> Step | None:
+def _plan_replacement(members: Mapping[NodeId, Member], seen: LeaderView) -> Step | None:
     """Plans to replace a lost replica. A lost voter counts until it is removed, so the rest must form a quorum."""
     for node in sorted(seen.missing):
         member = members.get(node)
@@ -231,7 +235,7 @@ def _replace_lost(members: Mapping[NodeId, Member], seen: LeaderView) -> Step | 
     return None
 
 
-def _hand_over(wanted: Desired, members: Mapping[NodeId, Member], seen: LeaderView) -> Step | None:
+def _plan_leader_transfer(wanted: Desired, members: Mapping[NodeId, Member], seen: LeaderView) -> Step | None:
     """Plans a leadership transfer if the leader is to lose its role and a remaining voter can lead."""
     if wanted.role_of(seen.leader) is MemberRole.VOTER:
         return None
@@ -239,7 +243,7 @@ def _hand_over(wanted: Desired, members: Mapping[NodeId, Member], seen: LeaderVi
     return Step(hand_over=fit[0]) if fit else None
 
 
-def _exchange_voters(wanted: Desired, members: Mapping[NodeId, Member], seen: LeaderView) -> Step | None:
+def _plan_voter_changes(wanted: Desired, members: Mapping[NodeId, Member], seen: LeaderView) -> Step | None:
     """Plans to promote the learners that caught up, and to drop the voters that are then surplus.
 
     A promotion that would make the count even waits while another learner is catching up.
@@ -278,7 +282,7 @@ def _demote_or_remove(wanted: Desired, member: Member) -> StepChange:
     return StepChange(kind=kind, node=member.node, replica=member.replica)
 
 
-def _add(wanted: Desired, members: Mapping[NodeId, Member], seen: LeaderView) -> Step | None:
+def _plan_additions(wanted: Desired, members: Mapping[NodeId, Member], seen: LeaderView) -> Step | None:
     """Plans to add members, future voters first. They start as learners, except witnesses, which need no data."""
     coming = [n for n in (*wanted.voting, *wanted.learners) if n not in members and n in seen.admissible]
     in_bulk = len(members) > MEMBERS_WITHOUT_RELAYS_MAX and set(wanted.voting).isdisjoint(coming)
@@ -293,7 +297,7 @@ def _add(wanted: Desired, members: Mapping[NodeId, Member], seen: LeaderView) ->
     return Step(changes=changes) if changes else None
 
 
-def _remove_learners(wanted: Desired, members: Mapping[NodeId, Member]) -> Step | None:
+def _plan_learner_removal(wanted: Desired, members: Mapping[NodeId, Member]) -> Step | None:
     """Plans to remove unwanted learners. A future witness is removed too, and rejoins as a witness."""
     roles = wanted.roles()
     unwanted = [

@@ -29,7 +29,7 @@ def encode_batch(envelopes: Sequence[bytes]) -> bytes:
 
 
 def split_batch(batch: bytes) -> tuple[bytes, ...]:
-    """Returns the envelopes, still encoded. Raises InvalidArgument."""
+    """Splits a batch into its commands, which stay encoded. Raises InvalidArgument if the batch is malformed."""
     try:
         envelopes = unpack_list(batch, offset=len(_TAG))
     except Corrupt as error:

@@ -90,8 +90,9 @@ class Sessions:
     def find_outcome(self, session: int, sequence: int, lowest: int, index: LogIndex) -> bytes | None:
         """Returns the stored outcome. On None, the caller must execute the command and then call `store_outcome`.
 
-        Raises Conflict meta.session_expired (unknown here: nothing was executed under this sequence that still
-        counts) or meta.sequence_acknowledged, Busy meta.session_window.
+        Raises Conflict meta.session_expired if the group does not know the session, and so has no valid outcome for
+        this sequence number. Raises Conflict meta.sequence_acknowledged if the client has already acknowledged the
+        outcome. Raises Busy meta.session_window if too many commands are pending.
         """
         row = self._sessions.get(session)
         if row is None:

@@ -72,7 +72,7 @@ def apply(control: Control, command: commands.MapCommand, at: At) -> Receipt:
             case commands.PublishResharding():
                 _publish(control, resharding)
             case commands.EndResharding():
-                _end(control, resharding)
+                _delete_resharding(control, resharding)
             case _:
                 assert_never(command)
     return Receipt(index=at.index, stamp=at.stamp, existed=resharding is not None)
@@ -132,7 +132,7 @@ def _publish(control: Control, resharding: Resharding) -> None:
     _store_resharding(control, replace(resharding, published=True))
 
 
-def _end(control: Control, resharding: Resharding) -> None:
+def _delete_resharding(control: Control, resharding: Resharding) -> None:
     control.tx.run("DELETE FROM reshardings WHERE resharding = ?", (resharding.id,))
     control.touched.add(Part.TOPOLOGY)
 

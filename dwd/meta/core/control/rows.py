@@ -186,7 +186,7 @@ class BucketRow:
     profile: str
     state: BucketState
     epoch: int
-    """Log index of the last change that shards must know; every shard command carries it."""
+    """The log index of the bucket's last change that affects shards. Every shard command carries this number."""
     created: Stamp
     at_rest: AtRest = PLAIN
     sealed_key: bytes = field(default=b"", repr=False)
@@ -276,7 +276,7 @@ class SealedRing:
 class OperatorRow:
     """A user of the admin service.
 
-    `key` is the SHA-256 of the public key. While that is unknown, `key` is empty and `expires_unix_ms` is 0. `added_by`
+    `key` is the SHA-256 of the public key. Until the key is known, `key` is empty and `expires_unix_ms` is 0. `added_by`
     is who requested the certificate.
     """
 
@@ -322,9 +322,9 @@ class AuthorityState(IntEnum):
     """The role of a non-signing certificate authority during a rotation."""
 
     NEW = 0
-    """It signs once every node trusts it."""
+    """The authority starts signing once every node trusts it."""
     OLD = 1
-    """It used to sign, and is removed once none of its certificates is in use."""
+    """The authority used to sign, and is removed once none of its certificates is in use."""
 
 
 @frozen
@@ -332,7 +332,7 @@ class AuthorityRow:
     """A trusted certificate authority that does not sign. The signing one is in `ClusterRow`."""
 
     name: str
-    """The name that `dwd.net.pki.trust` gives it."""
+    """The authority's name, as assigned by `dwd.net.pki.trust`."""
     certificate: bytes
     """PEM; public."""
     sealed_key: bytes = field(repr=False)
@@ -395,7 +395,7 @@ class ApiTokenRow:
 
     token: str
     name: str
-    """Its creator's description of its purpose."""
+    """What the token is for, as described by its creator."""
     role: TokenRole
     user: str
     """The user as whom a reader or writer acts; empty for operator roles."""

@@ -13,10 +13,11 @@ SHARDS_MAX = 100_000
 
 @frozen
 class Resharding:
-    """A split of one parent, or a merge of two, over the shard keys [start, end). Its halves meet at `cut`.
+    """A split of one parent shard, or a merge of two, over the shard keys [start, end). The halves meet at `cut`.
 
-    Each of the `voters` holds all parents. `ready` lists those that are ready for the parents to close, and `born`
-    those that have created the children. Once it is `published`, the shard map contains the children.
+    Each node in `voters` has a replica of every parent. `ready` lists the nodes that are ready for the parents to
+    close. `born` lists the nodes that have created the child shards. `published` means that the shard map contains the
+    children.
     """
 
     id: int
@@ -53,7 +54,7 @@ class ShardMap:
     last_group: int = 0
 
     def span_of(self, group: GroupId) -> tuple[bytes, bytes] | None:
-        """Returns the shard keys [start, end) of a shard of this map. The last one ends at LAST."""
+        """Returns a shard's key range [start, end), or None if it is not in the map. The last range ends at LAST."""
         ends = [*(shard.start for shard in self.ranges[1:]), LAST]
         return next(
             ((shard.start, end) for shard, end in zip(self.ranges, ends, strict=False) if shard.group == group), None

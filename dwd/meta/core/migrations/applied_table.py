@@ -57,7 +57,10 @@ def store_row(tx: Tx, row: LedgerRow) -> None:
 
 
 def merge_attached_rows(tx: Tx) -> None:
-    """Merges in the rows of the shard attached as `other`. A backfill that either has not finished restarts."""
+    """Merges in the migration history of the shard database attached as `other`.
+
+    A backfill restarts unless both shards have finished it.
+    """
     if has_version(tx, VERSION):
         tx.run(_COMBINE, (MigrationStage.DONE, MigrationStage.WALKING))
 

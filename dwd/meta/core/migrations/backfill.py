@@ -37,7 +37,7 @@ class _Batch:
     rows: int
     first: Row
     end: Row
-    """The key of its last row. It is empty where the table ends before the batch is full."""
+    """The key of the batch's last row. It is empty if the table ends before the batch is full."""
     condition: LiteralString
     bindings: Row
 
@@ -64,9 +64,9 @@ def migrate_rows(tx: Tx, migrations: Sequence[Migration], command: MigrateRows, 
         with tx.tentatively():
             applied_table.store_row(tx, row)  # first, as triggers look there for the direction
             if is_backfilling:
-                _change(tx, walk, batch)
+                _migrate_batch(tx, walk, batch)
             else:
-                _verify(tx, migration, walk, batch)
+                _verify_batch(tx, migration, walk, batch)
     except StatementFailed as error:
         where = "at the row" if batch.rows == 1 else f"in the {batch.rows} rows from"
         message = f"{migration.description} fails {where} {_format_key(batch.first)} of {walk.table}: {error.message}"
@@ -77,7 +77,7 @@ def migrate_rows(tx: Tx, migrations: Sequence[Migration], command: MigrateRows, 
 def list_pending_backfills(
     migrations: Sequence[Migration], rows: Sequence[LedgerRow], *, backward: bool
 ) -> list[Migration]:
-    """Returns the migrations that a group with these rows must still backfill, in execution order."""
+    """Returns the migrations whose backfill is unfinished in the migration history `rows`, in execution order."""
     unfinished = {row.number for row in rows if not row.is_done(backward=backward)}
     pending = [step for step in migrations if step.number in unfinished and step.get_backfill(backward=backward)]
     return pending[::-1] if backward else pending
@@ -124,12 +124,12 @@ def _find_batch(tx: Tx, walk: Walk, cursor: str, limit: int) -> _Batch:
     )
 
 
-def _change(tx: Tx, walk: Walk, batch: _Batch) -> None:
+def _migrate_batch(tx: Tx, walk: Walk, batch: _Batch) -> None:
     # nosemgrep: sql-from-values - declared as a literal
     tx.run(walk.change.replace(ROWS, batch.condition), batch.bindings)
 
 
-def _verify(tx: Tx, migration: Migration, walk: Walk, batch: _Batch) -> None:
+def _verify_batch(tx: Tx, migration: Migration, walk: Walk, batch: _Batch) -> None:
     columns = _join_key_columns(walk)
     statement = f"SELECT {columns} FROM {identifier(walk.table)} WHERE {batch.condition} ORDER BY {columns} LIMIT 1"
     # nosemgrep: sql-from-values - declared as a literal

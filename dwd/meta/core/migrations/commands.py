@@ -39,7 +39,7 @@ class SetVersion:
     by: str = ""
     """Who requested it. The migration history records this."""
     checksum: str = ""
-    """The proposer's `Versions.checksum` of the version. Nothing is compared where it is empty."""
+    """The proposer's checksum of this version's migrations (`Versions.checksum`). An empty value skips the check."""
 
 
 @frozen
@@ -79,7 +79,7 @@ class LedgerRow:
     by: str
     started_unix_ms: int
     duration_ms: int = 0
-    """The time between its first and latest log entries. It is 0 for a migration of one entry."""
+    """The time between the migration's first and latest log entries. It is 0 if the migration took one entry."""
     backward: bool = False
     stage: MigrationStage = MigrationStage.DONE
     rows: int = 0

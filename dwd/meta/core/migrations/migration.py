@@ -27,8 +27,8 @@ _TOKEN = re.compile(r"""--[^\n]*|'[^']*'|"[^"]*"|\w+|\S""", re.ASCII)
 class Walk:
     """A backfill. It scans a table in primary key order, one batch per log entry, and then verifies every row.
 
-    Clients write meanwhile, also behind the cursor. What they write has to be `done` already: by a trigger, or by
-    commands that branch on the active version.
+    Clients keep writing meanwhile, even to rows that the scan has passed. So every new write must already satisfy the
+    `done` condition. Ensure this with a trigger, or with commands that branch on the active version.
     """
 
     table: LiteralString
@@ -55,7 +55,10 @@ class Migration:
     """The tables whose rows or columns `forward` changes. The group does nothing else for as long as that takes."""
     walk: Walk | None = None
     walk_back: Walk | None = None
-    """The backfill that restores what `walk` changed in place. It is unneeded if `backward` drops all of its output."""
+    """The reverse backfill, which restores the values that `walk` overwrote.
+
+    It is not needed if the `backward` statements drop everything that `walk` wrote.
+    """
     backward: tuple[LiteralString, ...] = ()
     irreversible: str = ""
     description: Description = field(init=False)
@@ -83,7 +86,7 @@ class Migration:
 
     @property
     def tables(self) -> tuple[str, ...]:
-        """The tables whose sizes decide how long it takes."""
+        """The tables whose sizes determine how long the migration takes."""
         return (*self.rewrites, *((self.walk.table,) if self.walk else ()))
 
     def get_backfill(self, *, backward: bool) -> Walk | None:

@@ -1,4 +1,4 @@
-"""Takes a group's tables one version up or down, in one entry, and decides which command comes next.
+"""Upgrades or downgrades a group's schema by one version per log entry, and chooses the next migration command.
 
 Invariant: a step that is refused changes nothing. A group is upgraded only after all its backfills have finished.
 """
@@ -111,7 +111,8 @@ def _roll_back_on_failure(tx: Tx, migration: Migration) -> Iterator[None]:
 
 
 class Stepper:
-    """Chooses the commands that upgrade or downgrade a group to `target`, for the job and for a dry run on a copy.
+    """Chooses the commands that upgrade or downgrade a group to version `target`. Both real upgrades and dry runs on a
+    database copy use it.
 
     Its only state is the size of the next batch.
     """
@@ -135,7 +136,7 @@ class Stepper:
         return None
 
     def record_success(self, batch_rows: int | None = None) -> None:
-        """Records a success. The batch size doubles up to its maximum, which `batch_rows` replaces if given."""
+        """Doubles the batch size after a success, up to the maximum. If given, `batch_rows` is the new maximum."""
         self._batch_rows = batch_rows or self._batch_rows
         self._limit = min(self._batch_rows, 2 * self._limit)
 

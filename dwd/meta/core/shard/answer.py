@@ -133,10 +133,10 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
         case _ if isinstance(query, StrongQuery):
             return read_strong.answer(reader, query)
         case _:
-            return _answer_workers(reader, query)
+            return _run_worker_query(reader, query)
 
 
-def _answer_workers(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR0911, PLR0912 - a table
+def _run_worker_query(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR0911, PLR0912 - a table
     """Answers the queries of repair, garbage collection, status and replication."""
     match query:
         case queries.GetUsage():

@@ -55,7 +55,7 @@ def merge_account(control: Control, command: MergeAccount, at: At) -> None:
     theirs = command.account
     old = accounts.find(control.tx, theirs.kind, theirs.name, theirs.identity)
     new = replace(old, notes=merge_notes(old.notes, theirs.notes))
-    _check(new)
+    _validate_account(new)
     require_current_key(control, command.box)
 
     if new != old:
@@ -77,7 +77,7 @@ def merge_account(control: Control, command: MergeAccount, at: At) -> None:
                 update_bucket_row(control, new, at)
 
 
-def _check(account: Account) -> None:
+def _validate_account(account: Account) -> None:
     check_name(account.name, "the name of an account")
     is_bucket = account.kind is AccountKind.BUCKET
     is_valid = not is_bucket or bool(account.notes.values(OWNER) and account.notes.values(AT_REST))
@@ -107,7 +107,7 @@ def _update_user_row(control: Control, old: Account, user: Account, at: At) -> N
 
 
 def _resolve_key_conflict(control: Control, old: Account, new: Account, command: MergeAccount) -> bytes:
-    """Returns the received secret, or empty bytes if its key lost a conflict.
+    """Returns the secret that came with the command, or empty bytes if the received access key lost a conflict.
 
     Two regions can import the same key ID at once. The later key replaces the other, with its secret and its user.
     """
@@ -145,7 +145,10 @@ def _update_key_row(control: Control, key: Account, box: bytes, at: At) -> None:
 
 
 def _make_bucket(control: Control, bucket: Account, command: MergeAccount, at: At) -> None:
-    """Creates the bucket if it is live and its name is free. Another bucket of that name is never adopted."""
+    """Creates the local row for a replicated bucket, unless the bucket is deleted or its name is taken.
+
+    A different local bucket with the same name is never treated as the replicated bucket.
+    """
     tx, owner = control.tx, bucket.notes.values(OWNER)[-1]
     if not (bucket.notes.values(LIVE) and command.box) or accounts.identity_of(tx, bucket.name):
         return
@@ -197,12 +200,13 @@ def update_bucket_row(control: Control, bucket: Account, at: At) -> None:
 
 
 def merge_buckets(control: Control, command: MergeBuckets, at: At) -> None:
-    """Applies MergeBuckets, which joins two buckets that different regions created under the same name.
+    """Joins two buckets that different regions created under the same name.
 
-    One bucket's account is closed, and records the other's identity. Each region that has that bucket then
-    switches to the other identity, and its shards offer all objects again. No object row changes.
+    The replicated state of the bucket `command.identity` is marked as merged into `command.into`. Each region that has
+    the first bucket then switches to the surviving identity, and its shards offer all objects for replication again. No
+    object row changes.
 
-    Raises the command's errors before the first write.
+    Raises the errors of MergeBuckets before the first write.
     """
     tx, name = control.tx, command.name
     ending, staying = (

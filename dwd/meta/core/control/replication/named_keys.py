@@ -36,11 +36,11 @@ def find_account(reader: Reader, name: str) -> Account:
 
 def is_replica(account: Account, region: int) -> bool:
     """Returns whether the region has the key only because another region created it."""
-    return _REPLICATED in account.notes.values(_name_material_note(region))
+    return _REPLICATED in account.notes.values(_material_field(region))
 
 
 def list_accounts(reader: Reader) -> list[Account]:
-    """Returns the replicated state of every key in any region. It is empty for a key that was never shared."""
+    """Returns the replicated state of every named key in any region. A key that was never shared has empty state."""
     if not is_replicated(reader):
         return []
     shared = reader.rows("SELECT name FROM accounts WHERE kind = ? AND name GLOB ?", (AccountKind.USER, PREFIX + "*"))
@@ -51,7 +51,7 @@ def list_accounts(reader: Reader) -> list[Account]:
 
 def list_pending(reader: Reader) -> list[Account]:
     """Returns the replicated keys that `reconcile` has not completed here, such as those from before version 20."""
-    return [account for account in list_accounts(reader) if not account.notes.values(_name_own_note(reader))]
+    return [account for account in list_accounts(reader) if not account.notes.values(_own_material_field(reader))]
 
 
 def start_replication(control: Control, at: At) -> None:
@@ -66,15 +66,16 @@ def share_state(control: Control, name: str, standing: Standing, at: At) -> None
         account = find_account(control.tx, name)
         changes: dict[str, str | None] = {DISABLED: "yes"}
         if standing == Standing.ENABLED:
-            changes = dict.fromkeys((DISABLED, *_list_regional_notes(account)))
+            changes = dict.fromkeys((DISABLED, *_list_disabled_fields(account)))
         accounts.edit(control, account, changes, at)
         reconcile(control, name, at)
 
 
 def reconcile(control: Control, name: str, at: At, *, new_box: bytes = b"", is_new: bool = False) -> None:
-    """Synchronizes the key's row with its replicated state. A missing key is created from the material in `new_box`.
+    """Synchronizes a named key's local row with its replicated state.
 
-    Such a key, or one that `is_new`, starts disabled if it is disabled in any region.
+    If this region lacks the key, it is created from the encrypted key material in `new_box`. `is_new` means that the
+    key was just created locally. In both cases the key starts disabled if any region has disabled it.
     """
     tx = control.tx
     if not is_replicated(tx):
@@ -87,8 +88,8 @@ def reconcile(control: Control, name: str, at: At, *, new_box: bytes = b"", is_n
         tx.run("INSERT INTO named_keys VALUES (?, ?, ?, ?)", (name, Standing.ENABLED, at.stamp, new_box))
         row, origin = (Standing.ENABLED, new_box), _REPLICATED
 
-    own_note, disabled_here = _name_own_note(tx), f"{_DISABLED_IN}{_read_own_region(tx)}"
-    regional_notes = _list_regional_notes(account)
+    own_note, disabled_here = _own_material_field(tx), f"{_DISABLED_IN}{_read_own_region(tx)}"
+    regional_notes = _list_disabled_fields(account)
     noted_origins = account.notes.values(own_note)
     changes: dict[str, str] = {}
     if not noted_origins:
@@ -107,7 +108,7 @@ def reconcile(control: Control, name: str, at: At, *, new_box: bytes = b"", is_n
         control.touched.add(Part.BUCKETS)
 
 
-def _list_regional_notes(account: Account) -> list[str]:
+def _list_disabled_fields(account: Account) -> list[str]:
     return [note.name for note in account.notes.kept if note.name.startswith(_DISABLED_IN)]
 
 
@@ -116,9 +117,9 @@ def _read_own_region(reader: Reader) -> int:
     return int(own)
 
 
-def _name_own_note(reader: Reader) -> str:
-    return _name_material_note(_read_own_region(reader))
+def _own_material_field(reader: Reader) -> str:
+    return _material_field(_read_own_region(reader))
 
 
-def _name_material_note(region: int) -> str:
+def _material_field(region: int) -> str:
     return f"material:{region}"

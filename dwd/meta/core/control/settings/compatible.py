@@ -8,7 +8,10 @@ from dwd.meta.core.control.settings.table import VERSION
 
 
 def commands_for(change: ChangeSettings, active_version: int) -> tuple[ChangeSettings | SetSetting, ...]:
-    """Returns the change itself, or for an earlier version of the control group one command for each of its edits."""
+    """Returns the commands that apply a settings change.
+
+    A control group that is too old for ChangeSettings gets one SetSetting for each edit.
+    """
     if active_version >= VERSION:
         return (change,)
     return tuple(SetSetting(name=edit.key, value=edit.value) for edit in change.edits)

@@ -86,7 +86,7 @@ def write_version(control: Control, command: ChangeSettings, at: At) -> int:
 
 
 def history(reader: Reader, query: GetSettingsHistory) -> SettingsHistory:
-    """Answers GetSettingsHistory."""
+    """Returns the current settings version and, unless `version_only` is set, the retained changes, newest first."""
     if not has_version(reader, VERSION):
         return SettingsHistory(version=0)
     rows = () if query.version_only else reader.rows("SELECT * FROM setting_changes ORDER BY version DESC, key")
@@ -126,7 +126,7 @@ def store_text(control: Control, key: str, text: str, at: At) -> None:
 
 
 def require_room(reader: Reader, more: int) -> None:
-    """Raises Busy unless this many more keys fit."""
+    """Raises Busy if adding `more` settings would exceed SETTINGS_MAX."""
     if more > 0 and (reader.row("SELECT count(*) FROM settings") or (0,))[0] + more > SETTINGS_MAX:
         raise Busy("meta.settings", f"there may be {SETTINGS_MAX} settings")
 

@@ -33,14 +33,15 @@ class TallyCause:
 class TallyCell:
     """One sender's counts for one series, in the minute that begins at `start`.
 
-    Requests and drills are counted in `total` and `bad`, and add up. Time is counted in `seen` and `hit`, whose bit n
-    stands for second n. So a second counts once, however many nodes saw it.
+    Requests and drills are counted in `total` and `bad`, which are summed over senders. Time is counted in two bitmaps,
+    where bit n stands for second n. `seen` marks the observed seconds, and `hit` the bad seconds. So a second counts
+    once, however many nodes report it.
     """
 
     series: str
     start: int
     excluded: bool = False
-    """It was counted during maintenance."""
+    """Whether the counts were collected during maintenance."""
     total: int = 0
     bad: int = 0
     seen: int = 0
@@ -100,7 +101,11 @@ class SumTallies(Query[TallySumsAnswer]):
 
 @frozen
 class TallyRow:
-    """The counts of a quarter hour. `first_bad` and `last_bad` are starts of minutes, or 0 if nothing was bad."""
+    """The counts of a quarter hour.
+
+    `first_bad` and `last_bad` are the start times of the first and last minute with a bad count. Both are 0 if there is
+    none.
+    """
 
     start: int
     total: int
@@ -119,7 +124,10 @@ class TallyRowsAnswer:
 
 @frozen
 class ListTallies(Query[TallyRowsAnswer]):
-    """Asks for the quarter-hour rows of one series, and its largest causes: up to `causes` in each dimension."""
+    """Asks for the quarter-hour rows of one series, and for the main sources of its bad counts.
+
+    Up to `causes` nodes, buckets and error codes each are returned.
+    """
 
     series: str
     start: int

@@ -101,7 +101,7 @@ def upgrade(tx: Tx) -> None:
 
 
 def add_tallies(tx: Tx, command: AddTallies, at: At) -> Receipt:
-    """Applies AddTallies, or raises DwError before the first write."""
+    """Adds a batch of SLO counts, unless it was added before. Any DwError is raised before the first write."""
     _check(command)
     known = tx.row("SELECT sequence FROM tally_streams WHERE stream = ?", (command.stream,))
     if known is not None and known[0] >= command.sequence:
@@ -113,7 +113,7 @@ def add_tallies(tx: Tx, command: AddTallies, at: At) -> Receipt:
     now = stamp_ms(at.stamp) // 1000 // MINUTE * MINUTE
     for cell in command.cells:
         # Counts from a fast clock would otherwise be missing from every window until their start time.
-        _add(tx, cell if cell.start <= now + MINUTE else replace(cell, start=now))
+        _add_cell(tx, cell if cell.start <= now + MINUTE else replace(cell, start=now))
     return Receipt(index=at.index, stamp=at.stamp)
 
 
@@ -129,18 +129,18 @@ def _check(command: AddTallies) -> None:
         raise InvalidArgument("meta.tallies", "a batch of tallies holds counts that cannot be")
 
 
-def _add(tx: Tx, cell: TallyCell) -> None:
+def _add_cell(tx: Tx, cell: TallyCell) -> None:
     if tx.row("SELECT 1 FROM tallies WHERE series = ?", (cell.series,)) is None:
-        _make_room(tx)
-    _ = _merge(tx, cell, MINUTE)
+        _evict_idle_series(tx)
+    _ = _merge_into_row(tx, cell, MINUTE)
     too_old = (cell.series, MINUTE, cell.start - MINUTES_KEPT_SECONDS)
     tx.run("DELETE FROM tallies WHERE series = ? AND width = ? AND start < ?", too_old)
-    newly_bad = _merge(tx, cell, QUARTER)
+    newly_bad = _merge_into_row(tx, cell, QUARTER)
     if newly_bad and not cell.excluded:
         _record_causes(tx, cell, newly_bad)
 
 
-def _merge(tx: Tx, cell: TallyCell, width: int) -> int:
+def _merge_into_row(tx: Tx, cell: TallyCell, width: int) -> int:
     """Adds the cell to the row of this width. Returns the increase of the bad count."""
     start = cell.start // width * width
     key = (cell.series, width, start, int(cell.excluded))
@@ -170,9 +170,9 @@ def _merge_bitmaps(stored: bytes, more: int) -> tuple[bytes, int]:
 
 
 def _record_causes(tx: Tx, cell: TallyCell, newly_bad: int) -> None:
-    """Adds the cell's causes to their quarter hour.
+    """Adds the cell's bad counts by node, bucket and error code to the totals of its quarter hour.
 
-    Each is capped at the increase of the bad count, because another node may have reported the same seconds.
+    Each count is capped at `newly_bad`, because another node may have reported the same seconds.
     """
     start = cell.start // QUARTER * QUARTER
     tx.run_many(
@@ -199,7 +199,7 @@ def _trim_quarters(tx: Tx, series: str) -> None:
         tx.run("DELETE FROM tally_causes WHERE series = ? AND start <= ?", (series, last[0]))
 
 
-def _make_room(tx: Tx) -> None:
+def _evict_idle_series(tx: Tx) -> None:
     """Drops the series that have been silent longest, so that one more fits."""
     statement = "SELECT series FROM tallies GROUP BY series ORDER BY max(start) DESC, series LIMIT -1 OFFSET ?"
     for evicted in list(tx.rows(statement, (SERIES_MAX - 1,))):
