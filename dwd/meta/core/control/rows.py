@@ -276,8 +276,8 @@ class SealedRing:
 class OperatorRow:
     """A user of the admin service.
 
-    `key` is the SHA-256 of the public key. Until the key is known, `key` is empty and `expires_unix_ms` is 0. `added_by`
-    is who requested the certificate.
+    `key` is the SHA-256 of the operator's public key. Until the public key is known, `key` is empty and
+    `expires_unix_ms` is 0. `added_by` is who requested the certificate.
     """
 
     name: str

@@ -123,10 +123,10 @@ def apply(shard: Shard, command: commands.ShardCommand, at: At) -> Receipt:  # n
         case commands.SweepFences():
             return fences.sweep_fences(shard, command, at)
         case _:
-            return _apply_in_package(shard, command, at)
+            return _dispatch_to_subpackage(shard, command, at)
 
 
-def _apply_in_package(
+def _dispatch_to_subpackage(
     shard: Shard, command: StrongCommand | HistoryCommand | PlacingCommand | ReshardingCommand | OutboxCommand, at: At
 ) -> Receipt:
     match command:

@@ -2,7 +2,7 @@
 
     restores   bucket, key, version | until      (below 0: dwd.meta.core.shard.deferred_moves)
 
-From that version on, a shard also checks once each block that was stored for a class (dwd.meta.core.shard.blocks).
+From that version on, each new block with a storage class is marked for transition (dwd.meta.core.shard.blocks).
 The class may use a remote tier, and uploads never write there directly.
 """
 
@@ -62,7 +62,10 @@ def _list_due_restores(reader: Reader, query: DueRestores) -> RestoresAnswer:
 
 
 def _count_scheme_use(reader: Reader, query: GetSchemeUse) -> SchemeUse:
-    """Counts the blocks that use a scheme. This is cheap: `blocks` has running totals, and `gc` is small."""
+    """Counts the live blocks and the garbage blocks that use a redundancy scheme.
+
+    This is cheap, because live blocks have running totals and the `gc` table is small.
+    """
     held = reader.row("SELECT coalesce(sum(blocks), 0) FROM bucket_blocks WHERE profile = ?", (query.scheme,))
     garbage = reader.row("SELECT count(*) FROM gc WHERE profile = ?", (query.scheme,))
     return SchemeUse(blocks=(held or (0,))[0], given_up=(garbage or (0,))[0])

@@ -12,7 +12,10 @@ V = TypeVar("V")
 
 
 def batches(versions: Iterable[V], size_of: Callable[[V], int]) -> Iterator[list[V]]:
-    """Yields batches whose blocks one command can release. Long lists are freed later, so their cost is capped."""
+    """Splits versions into batches, each with few enough blocks for one command to release.
+
+    The cost counted for a large object is capped, because later commands free its long block list.
+    """
     batch: list[V] = []
     weight = 0
     for version in versions:

@@ -1,6 +1,6 @@
 """Maintains a shard's reference-counted block rows.
 
-A row is added with its object, shared by copies, and queued for garbage collection with its last reference.
+A row is added with its object, shared by copies, and queued for garbage collection when its last reference goes.
 
 Invariants:
 * a block id is in `blocks` or in `gc` or in neither, never in both, and never comes back;
@@ -37,7 +37,7 @@ FRAGMENTS_MAX = 256
 PLACE_COLUMNS = "block, profile, length, crc32c, layout_epoch, handoffs, missing"
 COLUMNS = f"{PLACE_COLUMNS}, plain, packing"
 OWNED_COLUMNS = f"{COLUMNS}, refs, bucket, key, wanted, name"
-"""Includes the columns that only the table `blocks` has."""
+"""COLUMNS, followed by the reference count, owner, wanted profile and original ID of a live block."""
 REFS, BUCKET, KEY, WANTED, NAME = 9, 10, 11, 12, 13
 _HANDOFF = struct.Struct(">HQ")
 _STAMP = struct.Struct(">Q")
@@ -96,7 +96,7 @@ def check_new(shard: Shard, blocks: Sequence[StoredBlock], at: At) -> None:
     oldest = stamp_ms(at.stamp) - FIRST_NAMED_MS_MAX
     for stored in blocks:
         check_shape(stored)
-        _check_fence(shard, stored.layout_epoch)
+        _reject_retiring_layout(shard, stored.layout_epoch)
         (stamp,) = _STAMP.unpack_from(stored.block)
         if stamp_ms(Stamp(stamp)) < oldest:
             raise Conflict("meta.block_too_old", "a block waited too long for its object; store it anew")  # stored text
@@ -108,7 +108,7 @@ def check_new(shard: Shard, blocks: Sequence[StoredBlock], at: At) -> None:
             raise Conflict("meta.block_exists", f"block {stored.block.hex()} is already known")
 
 
-def _check_fence(shard: Shard, epoch: LayoutEpoch) -> None:
+def _reject_retiring_layout(shard: Shard, epoch: LayoutEpoch) -> None:
     """Rejects a new reference to a retiring layout, because the block could later not be located."""
     fence = shard.layout_fence()
     if epoch < fence:
@@ -142,7 +142,11 @@ def add(shard: Shard, blocks: Sequence[StoredBlock], bucket: str, key: bytes, st
 
 
 def add_for_member(shard: Shard, stored: StoredBlock, left: members.MemberRow) -> None:
-    """Inserts a block that takes over a bundle member's name, references and class. Call `check_new` first."""
+    """Inserts a block for a small object that leaves its bundle (a shared block). Call `check_new` first.
+
+    The new block takes over the ID by which objects reference the member `left`, its reference count and its storage
+    class.
+    """
     name, stored = left.member.block, replace(stored, plain=left.member.plain, packing=left.member.packing)
     shard.tx.run(_INSERT, _encode_row(stored, left.refs, left.bucket, left.key, name))
     shard.tx.run("INSERT INTO renamed VALUES (?, ?)", (name, stored.block))
@@ -224,10 +228,10 @@ def _encode_row(stored: StoredBlock, refs: int, bucket: str, key: bytes, name: b
     )
 
 
-def _find_own(shard: Shard, block: BlockId) -> Row | None:
+def _find_owned_block(shard: Shard, block: BlockId) -> Row | None:
     """Returns the block's row only if its key belongs to this shard.
 
-    After a split, a shard still has its sibling's rows. Replacing one would delete the sibling's data.
+    After a split, a shard still has its sibling's rows. Replacing such a row would delete the sibling's data.
     """
     row = find_block(shard.tx, block)
     return row if row and shard.bounds().contains(row[BUCKET], row[KEY]) else None
@@ -237,7 +241,7 @@ def replace_block(shard: Shard, command: ReplaceBlock, at: At) -> Receipt:
     old, new = command.old, command.new
     if _get_identity(old)[1:] != _get_identity(new)[1:] or old.block == new.block:
         raise InvalidArgument("meta.block_identity", "a block is replaced by the same bytes under another id")
-    row = _find_own(shard, old.block)
+    row = _find_owned_block(shard, old.block)
     if row is None:
         new_row = find_block(shard.tx, new.block)
         if new_row is not None and stored_block(new_row) == new:
@@ -262,7 +266,7 @@ def update_block(shard: Shard, command: UpdateBlock, at: At) -> Receipt:
     _check_fragment_age(command.made, at)
     if _get_identity(old) != _get_identity(new):
         raise InvalidArgument("meta.block_identity", "repair changes where a block is, never what it is")
-    row = _find_own(shard, old.block)
+    row = _find_owned_block(shard, old.block)
     if row is None:
         raise NotFound("meta.no_such_block", f"block {old.block.hex()} is not there any more")
     present = stored_block(row)
@@ -270,7 +274,7 @@ def update_block(shard: Shard, command: UpdateBlock, at: At) -> Receipt:
         if present != old:
             raise Conflict("meta.block_changed", f"block {old.block.hex()} changed meanwhile")
         if new.layout_epoch != old.layout_epoch:
-            _check_fence(shard, new.layout_epoch)
+            _reject_retiring_layout(shard, new.layout_epoch)
         shard.tx.run(
             "UPDATE blocks SET profile = ?, layout_epoch = ?, handoffs = ?, missing = ?, wanted = ?"
             " WHERE place = ? AND block = ?",
@@ -313,10 +317,10 @@ def advance_blocks(shard: Shard, command: AdvanceBlocks, at: At) -> Receipt:
     """Moves blocks to a newer layout epoch. It skips rows that have changed or need repair."""
     if len(command.blocks) > BLOCKS_PER_ROW_MAX:
         raise InvalidArgument("meta.limit", f"at most {BLOCKS_PER_ROW_MAX} blocks")
-    _check_fence(shard, command.layout_epoch)
+    _reject_retiring_layout(shard, command.layout_epoch)
     advanced = 0
     for old in command.blocks:
-        row = _find_own(shard, old.block)
+        row = _find_owned_block(shard, old.block)
         if row is None or stored_block(row) != old or old.needs_repair:
             continue
         shard.tx.run(

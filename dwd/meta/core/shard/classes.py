@@ -2,8 +2,8 @@
 
     block_classes   block | class, due
 
-Blocks of the standard class have no row. `due` 1: the class is newer than the block, which is to be re-encoded. From
-version 11 on blocks are due at once: their class may have a remote tier, to which no upload writes directly.
+Blocks of the standard class have no row. `due` is 1 while the block still has to be re-encoded for its class. From
+version 11 on, even new blocks are due. Their class may use a remote tier, and uploads never write there directly.
 """
 
 from __future__ import annotations
@@ -66,7 +66,10 @@ def note(tx: Tx, blocks: Iterable[BlockId], storage_class: str, *, due: bool = F
 
 
 def transfer_class(tx: Tx, old: BlockId, new: BlockId) -> None:
-    """Moves the class from `old` to `new`. A pending transition remains, as the re-encoding may predate the class."""
+    """Moves the storage class from block `old` to its re-encoded copy `new`.
+
+    A pending transition stays pending, because the copy may have been encoded before the class changed.
+    """
     tx.run("UPDATE block_classes SET block = ? WHERE block = ?", (new, old))
 
 

@@ -52,7 +52,8 @@ class Precondition:
 
 @frozen
 class Imported:
-    """Stores a write as the version with this stamp, not as the latest. Needs control group version IMPORT_VERSION.
+    """Marks a write as an imported version, which keeps its original timestamp instead of becoming the latest. Needs
+    control group version IMPORT_VERSION.
 
     Refused: InvalidArgument; Conflict objects.precondition_failed; PermissionDenied objects.locked; Unavailable
     meta.clock_behind.
@@ -100,7 +101,11 @@ class PutObject:
     era: int = 0
     member: BundleMember | None = None
     bundle_key: str = ""
-    """With `member`, the one block is a bundle whose fragments name this key. Refused: Conflict meta.bundle_closed."""
+    """The owner key recorded in the fragments of a bundle, a block that several small objects share.
+
+    It applies if `member` is set, in which case `blocks` holds only that bundle. Such a put can fail with Conflict
+    meta.bundle_closed.
+    """
     imported: Imported | None = None
 
 
@@ -180,14 +185,17 @@ class CopyInsideShard:
     sealing: bytes = field(default=b"", repr=False)
     """The source's key envelope, rewrapped for this key."""
     source_sealing: bytes = field(default=b"", repr=False)
-    """The source's key envelope as the proposer read it. If it has changed, the blocks have another key."""
+    """The source's key envelope as the proposer read it. A different envelope means a different encryption key."""
     source_version: int = CURRENT
     versioning: Versioning = Versioning.OFF
     lock: Lock = UNLOCKED
     room: Room | None = None
     """As in PutObject."""
     source_seen: LogIndex = UNSEEN
-    """The source's ObjectRow.changed as read, to detect a change of storage class. Checked from version 11 on."""
+    """The source's ObjectRow.changed as the proposer read it.
+
+    From shard version 11 on it is compared, to detect a concurrent change of storage class.
+    """
     era: int = 0
 
 
@@ -227,7 +235,7 @@ class PutPart:
     staged: int
     blocks: tuple[StoredBlock, ...] = ()
     salt: bytes = b""
-    """Derives the part's key from the upload's. It is opaque here, and has at most SALT_BYTES_MAX."""
+    """The salt for deriving the part's key from the upload's key. It is opaque, and at most SALT_BYTES_MAX long."""
     storage_class: str = ""
     """As in PutObject."""
 
@@ -289,7 +297,10 @@ class ExpireAbandoned:
 
 @frozen
 class Drain:
-    """Frees up to `limit` rows of deletions too large for one command. The receipt has `count` and `more`."""
+    """Continues the deletions that were too large for one command, by freeing up to `limit` rows.
+
+    The receipt has the `count` of rows handled, and says whether `more` remain.
+    """
 
     limit: int
 
@@ -373,7 +384,10 @@ class HoldFence:
 
 @frozen
 class SweepFences:
-    """Fences off all runners of the finished jobs in `over` or before `below`. Receipt.count: fences removed."""
+    """Makes the shard reject all further commands of finished jobs: those in `over`, and all IDs below `below`.
+
+    Receipt.count is the number of fencing tokens removed.
+    """
 
     over: tuple[JobId, ...]
     below: JobId
@@ -399,7 +413,10 @@ class DeleteVersion:
     """A stamp or NULL_VERSION."""
     bypass: bool = False
     expected_stamp: int = 0
-    """Unless 0, a version with another stamp gets Conflict meta.object_changed. Needs IMPORT_VERSION."""
+    """If nonzero, the stamp that the version must have. A mismatch fails with Conflict meta.object_changed.
+
+    Needs IMPORT_VERSION.
+    """
 
 
 @frozen
@@ -420,7 +437,10 @@ class LockVersion:
     hold: bool | None = None
     bypass: bool = False
     replaces: Lock | None = None
-    """The expected lock, or else Conflict meta.object_changed. Set from control group version REPLACES_VERSION on."""
+    """The lock that the version must have now. A mismatch fails with Conflict meta.object_changed.
+
+    It is set from control group version REPLACES_VERSION on.
+    """
 
 
 @frozen
@@ -461,8 +481,9 @@ class NamedVersion:
 class DeleteVersions:
     """Permanently deletes up to BATCH_MAX versions, in the order given. Receipt.count is the number deleted.
 
-    A version stays if it is locked or was written after `until`. So does a delete marker that still hides a version.
-    Unless `marking` is OFF, nothing is deleted: each current version gets a delete marker, as a client would give it.
+    It skips versions that are locked or were written after `until`, and delete markers that still hide a version. If
+    `marking` is not OFF, nothing is deleted permanently. Each current version gets a delete marker instead, as with a
+    client's delete.
     """
 
     bucket: str
@@ -604,10 +625,10 @@ class AgedAnswer:
 
 @frozen
 class AgedVersions(ShardQuery[AgedAnswer]):
-    """Asks for current versions written before `before`, and noncurrent versions superseded before it.
+    """Asks for current versions that were written, and noncurrent versions that were superseded, before `before`.
 
-    Without `kept` it scans objects that have no other versions. With `kept` it scans the rest, and delete markers. Each
-    query examines a bounded number of rows, so a page may be empty.
+    If `kept` is false, it scans objects that have no other versions. If `kept` is true, it scans all other versions,
+    including delete markers. Each query examines a bounded number of rows, so a page may be empty.
     """
 
     bucket: str
@@ -720,7 +741,10 @@ class RestoreVersion:
 
 @frozen
 class Restored:
-    """A version whose local copy expires at `until_unix_ms`. A negative time marks a deferred move instead."""
+    """A restored archive version, whose temporary local copy expires at `until_unix_ms`.
+
+    A negative time instead marks a storage class change that has to be repeated (see `deferred_moves`).
+    """
 
     bucket: str
     key: str
@@ -730,7 +754,7 @@ class Restored:
 
 @frozen
 class RestoresAnswer:
-    """The copies that expired first, and when the next one expires (0 if there is none)."""
+    """The expired temporary copies, oldest first, and the time at which the next copy expires, or 0."""
 
     restored: tuple[Restored, ...]
     next_unix_ms: int

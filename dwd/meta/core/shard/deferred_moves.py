@@ -1,4 +1,4 @@
-"""Schedules one repeat of a storage class change whose blocks a backup's changelog may have shared.
+"""Retries a storage class change once, if it may have skipped blocks that a backup's changelog also referenced.
 
 The version gets a row in `restores`, whose `until` is the negated stamp of the move. The row is due once the changelog
 has released all data deleted before that stamp. The version then moves to its class, as at the end of a restore.
@@ -15,7 +15,10 @@ _OLDEST = "SELECT min((SELECT min(stamp) FROM history WHERE hold = holds.hold)) 
 
 
 def defer(tx: Tx, bucket: str, key: bytes, version: int, at: At) -> None:
-    """Schedules a repeat of a move that may have skipped shared blocks, if any deleted version still has blocks."""
+    """Schedules a retry of a storage class change that may have skipped shared blocks.
+
+    It does nothing unless some deleted version still references its blocks.
+    """
     held = "SELECT 1 FROM history INDEXED BY history_inline WHERE bucket IS NULL AND inline_id IS NULL LIMIT 1"
     if has_version(tx, VERSION) and (tx.row(held) or _is_releasing(tx)):
         tx.run("INSERT OR REPLACE INTO restores VALUES (?, ?, ?, ?)", (bucket, key, version, -at.stamp))

@@ -29,13 +29,16 @@ class DrainKind(IntEnum):
     MANIFEST = 1
     """The lists of a manifest."""
     PARTS = 2
-    """The part rows of a completed upload; their lists are the manifest's or queued already."""
+    """The part rows of a completed upload. Their block lists belong to the manifest, or are already queued."""
     UPLOAD = 3
     """The part rows of an aborted upload, and their lists."""
     CLASS = 4
     """The blocks of a manifest get the storage class of their object; nothing is deleted."""
     CLAIM = 5
-    """A manifest or upload that a split gave to the sibling shard. It is deleted after its blocks are claimed."""
+    """A manifest or upload that a split gave to the sibling shard.
+
+    Its blocks are first marked as used by the sibling (claimed), and then its rows are deleted.
+    """
 
 
 def queue(shard: Shard, kind: DrainKind, target: Value) -> None:
@@ -80,7 +83,7 @@ def _drain_item(
         case DrainKind.PARTS | DrainKind.UPLOAD:
             return _drain_parts(shard, str(target), budget, with_lists=kind is DrainKind.UPLOAD)
         case DrainKind.CLASS:
-            return _reclass_manifest(shard, job, str(target), progress)
+            return _set_manifest_class(shard, job, str(target), progress)
         case DrainKind.CLAIM:
             return _claim_part(shard, target) if isinstance(target, str) else _claim_row(shard, job, target, progress)
         case _:
@@ -111,7 +114,7 @@ def _drain_manifest(shard: Shard, job: int, manifest: int, progress: int, at: At
     return done, True
 
 
-def _reclass_manifest(shard: Shard, job: int, target: str, progress: int) -> tuple[int, bool]:
+def _set_manifest_class(shard: Shard, job: int, target: str, progress: int) -> tuple[int, bool]:
     """Changes the storage class of one list row's blocks. `progress` is `part << 32 | block position`."""
     storage_class, _, manifest = target.partition(" ")
     part, position = divmod(progress, 1 << 32)
@@ -128,7 +131,7 @@ def _reclass_manifest(shard: Shard, job: int, target: str, progress: int) -> tup
 
 
 def _claim_row(shard: Shard, job: int, manifest: int, progress: int) -> tuple[int, bool]:
-    """Claims one list row's blocks for the sibling shard. `progress` is as in `_reclass_manifest`."""
+    """Marks one list row's blocks as used by the sibling shard. `progress` is `part << 32 | block position`."""
     part, position = divmod(progress, 1 << 32)
     list_id = _find_part_list(shard, manifest, part)
     if list_id is None:
@@ -143,7 +146,7 @@ def _claim_row(shard: Shard, job: int, manifest: int, progress: int) -> tuple[in
 
 
 def _claim_part(shard: Shard, upload: str) -> tuple[int, bool]:
-    """Claims one upload part's blocks for the sibling shard, and deletes the part.
+    """Marks one upload part's blocks as used by the sibling shard, and deletes the part.
 
     The first row suffices, because only single-row lists reference blocks of other keys (`lists.write_shared_list`).
     """

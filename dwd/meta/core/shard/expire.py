@@ -39,11 +39,13 @@ def _expire(shard: Shard, command: ExpireVersions, candidate: Expired, at: At) -
     ):
         return False
     if candidate.newer:
-        return _delete(shard, bucket, key, version, at)
+        return _delete_unless_locked(shard, bucket, key, version, at)
     if version.stored and _has_newer(shard, bucket, key, version, 1):
         return False  # it was superseded, and must now age as a noncurrent version
     if version.marker:
-        return not versions.has_older(shard.tx, bucket, key, version) and _delete(shard, bucket, key, version, at)
+        return not versions.has_older(shard.tx, bucket, key, version) and _delete_unless_locked(
+            shard, bucket, key, version, at
+        )
     if command.versioning is Versioning.OFF:
         objects.remove(shard, bucket, key, version.content, at, expired=True)
     else:
@@ -51,7 +53,7 @@ def _expire(shard: Shard, command: ExpireVersions, candidate: Expired, at: At) -
     return True
 
 
-def _delete(shard: Shard, bucket: str, key: bytes, version: versions.Version, at: At) -> bool:
+def _delete_unless_locked(shard: Shard, bucket: str, key: bytes, version: versions.Version, at: At) -> bool:
     if version.lock.protects(stamp_ms(at.stamp)):
         return False
     versions.delete(shard, bucket, key, version, at)

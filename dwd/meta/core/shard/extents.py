@@ -48,7 +48,7 @@ def encode_whole(blocks: Iterable[StoredBlock]) -> bytes:
 
 
 def decode(encoded: bytes) -> list[Extent]:
-    """Reads either form. Raises Corrupt, and VersionRefused for a form of a later release."""
+    """Decodes a list of extents. Raises Corrupt, or VersionRefused if a later release wrote an unknown format."""
     size = len(encoded)
     if size % BLOCK_ID_BYTES == 0:
         return [Extent(BlockId(encoded[start : start + BLOCK_ID_BYTES])) for start in range(0, size, BLOCK_ID_BYTES)]

@@ -22,7 +22,10 @@ FLOOR = "job_floor"
 
 
 def check(shard: Shard, fence: Fence) -> None:
-    """Raises Conflict job.fenced, or Busy job.fences if the table of fences is full."""
+    """Checks that a command comes from its job's current runner.
+
+    Raises Conflict job.fenced for a stale runner, or Busy job.fences if the table of fencing tokens is full.
+    """
     if fence.job < read_job_floor(shard):
         raise make_fenced_error(fence, 0)
     known = shard.tx.row("SELECT epoch FROM fences WHERE job = ?", (fence.job,))
@@ -44,7 +47,7 @@ def store_fence(shard: Shard, fence: Fence) -> None:
 
 
 def hold_fence(at: At) -> Receipt:
-    """Does nothing itself, because the fence that is sent with the command has the effect."""
+    """Applies HoldFence, a no-op. The command exists only to deliver its fencing token to the shard."""
     return Receipt(index=at.index, stamp=at.stamp)
 
 

@@ -2,9 +2,9 @@
 
     bucket_blocks   bucket, profile, missing, lent | blocks
 
-`profile` is the scheme a block has, `missing` how many of its fragments are missing, `lent` 1 while one lies on another
-device than its own. So a bucket's recorded loss tolerance is known without scanning its blocks. A row that would
-count nothing does not exist.
+`profile` is the block's redundancy scheme, and `missing` is its number of missing fragments. `lent` is 1 if any
+fragment is on a handoff device. So a bucket's recorded loss tolerance is known without scanning its blocks. Rows with a
+count of 0 are deleted.
 """
 
 from __future__ import annotations

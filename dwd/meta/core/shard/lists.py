@@ -93,7 +93,10 @@ def write_shared_list(shard: Shard, new: Staged, shared: Sequence[extents.Extent
 
 
 def make_manifest(shard: Shard, parts: Iterable[tuple[int, int, int]]) -> int:
-    """Creates a manifest of (number, list, size) parts with one reference. Returns its ID, that of the first list."""
+    """Creates a manifest with one reference, from parts given as (number, list ID, size).
+
+    Returns the manifest's ID, which is the ID of its first block list.
+    """
     encoded = b"".join(PART.pack(*part) for part in parts)
     _, manifest, _ = PART.unpack_from(encoded)
     shard.tx.run("INSERT INTO manifests (manifest, refs, parts) VALUES (?, 1, ?)", (manifest, encoded))

@@ -18,7 +18,9 @@ from dwd.meta.core.tx import At
 
 def apply(shard: Shard, command: ClassCommand, at: At) -> Receipt:
     return (
-        _move_versions(shard, command, at) if isinstance(command, MoveVersions) else _settle_blocks(shard, command, at)
+        _move_versions(shard, command, at)
+        if isinstance(command, MoveVersions)
+        else _finish_transitions(shard, command, at)
     )
 
 
@@ -38,22 +40,23 @@ def move(
 ) -> bool:
     """Updates a version's headers and the storage class of its blocks. Returns False if the version has changed.
 
-    With `shared`, it includes blocks that copies share. `again` marks a deferred move, which is not deferred twice.
+    Blocks that other objects also reference are changed only if `shared` is set. `again` means that this call is
+    already a retry, so no further retry is scheduled.
     """
     key = one.key.encode()
     version = versions.find(shard.tx, bucket, key, one.version)
     if version is None or version.marker or version.content.changed != one.seen:
         return False
     versions.replace_headers(shard, bucket, key, version, one.headers, at)
-    if not _reclass(shard, version.content, storage_class, shared=shared) and not (shared or again):
+    if not _set_block_classes(shard, version.content, storage_class, shared=shared) and not (shared or again):
         deferred_moves.defer(shard.tx, bucket, key, one.version, at)
     return True
 
 
-def _reclass(shard: Shard, content: Present, storage_class: str, *, shared: bool) -> bool:
-    """Sets the class of the content's blocks, and returns whether all are known to have it.
+def _set_block_classes(shard: Shard, content: Present, storage_class: str, *, shared: bool) -> bool:
+    """Sets the storage class of an object's blocks, and returns whether all of them are known to have that class.
 
-    A manifest gives False: it is only queued here, and later commands update its blocks.
+    For an object with a manifest it returns False, because the change is only queued for later commands.
     """
     if content.blocks is not None:
         return references.set_storage_class(shard, extents.names(content.blocks), storage_class, shared=shared)
@@ -64,7 +67,7 @@ def _reclass(shard: Shard, content: Present, storage_class: str, *, shared: bool
     return content.manifest is None
 
 
-def _settle_blocks(shard: Shard, command: SettleBlocks, at: At) -> Receipt:
+def _finish_transitions(shard: Shard, command: SettleBlocks, at: At) -> Receipt:
     if len(command.blocks) > BLOCKS_PER_ROW_MAX:
         raise InvalidArgument("meta.limit", f"at most {BLOCKS_PER_ROW_MAX} blocks")
     settled = sum(classes.settle(shard.tx, block, command.storage_class) for block in command.blocks)

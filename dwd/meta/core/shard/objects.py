@@ -203,7 +203,7 @@ def share(shard: Shard, source: Present | NewObject) -> None:
 
 
 def release(shard: Shard, bucket: str, key: bytes, version: int, old: Present, at: At) -> None:
-    """Releases a removed version's data, or passes it to the backup holds that cover it."""
+    """Releases a removed version's data, unless a backup's changelog still needs it and takes over the reference."""
     shard.history.touch(bucket, key, version)
     place = (old.inline_id, old.blocks, old.manifest)
     # Nobody has seen the inline bytes that this very command wrote, and it may need their id again.

@@ -50,7 +50,7 @@ def list_accounts(reader: Reader) -> list[Account]:
 
 
 def list_pending(reader: Reader) -> list[Account]:
-    """Returns the replicated keys that `reconcile` has not completed here, such as those from before version 20."""
+    """Returns the named keys that `reconcile` has not processed in this region, such as those before version 20."""
     return [account for account in list_accounts(reader) if not account.notes.values(_own_material_field(reader))]
 
 

@@ -1,4 +1,8 @@
-"""Adds small objects to bundles, through MoveMembers or their own PutObject. Puts may arrive in any order, or never."""
+"""Adds small objects to bundles, the blocks that several objects share.
+
+An object joins a bundle through its own PutObject, or through MoveMembers. The puts for one bundle may arrive in any
+order, and some may never arrive.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,10 @@ from dwd.meta.core.tx import At
 
 
 def check_joining(shard: Shard, command: PutObject, member: BundleMember, at: At) -> bool:
-    """Validates a put into a bundle, and returns whether it is the first. Raises InvalidArgument or Conflict."""
+    """Validates a put whose data lies in a bundle. Returns whether the object is the bundle's first member.
+
+    Raises InvalidArgument or Conflict.
+    """
     if len(command.blocks) != 1 or command.staged or command.storage_class or command.inline is not None:
         raise InvalidArgument("meta.two_sources", "a member lies in one block of the standard class")
     (stored,) = command.blocks
@@ -36,10 +43,10 @@ def check_joining(shard: Shard, command: PutObject, member: BundleMember, at: At
 
 
 def join(shard: Shard, command: PutObject, member: BundleMember, at: At, *, first: bool) -> BlockId:
-    """Adds a member that passed `check_joining`, with one reference. Returns its name."""
+    """Adds an object that passed `check_joining` to its bundle, with one reference. Returns the new member's ID."""
     (stored,) = command.blocks
     if first:
-        _open(shard, stored, command.bucket, command.bundle_key)
+        _create_bundle(shard, stored, command.bucket, command.bundle_key)
     name = members.new_name(stored.block, at)
     members.add(shard, name, members.MemberRow(member, stored.block, 1, command.bucket, command.key.encode(), ""))
     return name
@@ -55,7 +62,7 @@ def move_members(shard: Shard, command: MoveMembers, at: At) -> Receipt:
 
     alone = len(command.members) == 1 and command.members[0].length == stored.length
     if not alone:
-        _open(shard, stored, command.bucket, command.key)
+        _create_bundle(shard, stored, command.bucket, command.key)
     for row, moved in moving:
         if members.remove(shard, row, at):
             references.release(shard, row.bundle, at)
@@ -67,7 +74,10 @@ def move_members(shard: Shard, command: MoveMembers, at: At) -> Receipt:
 
 
 def _find_remaining_members(shard: Shard, command: MoveMembers) -> list[tuple[members.MemberRow, BundleMember]]:
-    """Returns the row and the new place of each member that is left. Raises InvalidArgument, NotFound."""
+    """Returns the current row and the new position of each member to be moved that still exists.
+
+    Raises InvalidArgument or NotFound.
+    """
     if not len({member.block for member in command.members}) == len(command.members) <= MEMBERS_MAX:
         raise InvalidArgument("meta.limit", f"at most {MEMBERS_MAX} members move at a time, each once")
     remaining = [(row, moved) for moved in command.members if (row := members.find(shard.tx, moved.block))]
@@ -104,6 +114,6 @@ def _check_inside(member: BundleMember, stored: StoredBlock) -> None:
         raise InvalidArgument("meta.block_identity", "a member that fills its block has the checksum of that block")
 
 
-def _open(shard: Shard, stored: StoredBlock, bucket: str, key: str) -> None:
+def _create_bundle(shard: Shard, stored: StoredBlock, bucket: str, key: str) -> None:
     blocks.add(shard, (stored,), bucket, key.encode())
     members.open_bundle(shard, stored.block, stored.length, bucket)

@@ -33,8 +33,10 @@ class MoveMembers:
     stored: StoredBlock
     members: tuple[BundleMember, ...]
     source: BlockId = UNNAMED
-    """The bundle that they were read from. The move is refused unless all are still in it, or a slow rewrite could
-    bring back the bytes that a disposal has just removed. It is set from ERASURE_VERSION on.
+    """The bundle that the members were read from. It is set from ERASURE_VERSION on.
+
+    The move is refused unless all members are still in that bundle. Otherwise a slow rewrite could bring back bytes
+    that a disposal (a certified deletion) has just removed.
     """
 
 
@@ -55,14 +57,14 @@ class BundleRow:
     owned: OwnedBlock
     members: tuple[OwnedMember, ...]
     claimed: bool = False
-    """Other shards use members, and find them by the key of `owned`."""
+    """Whether other shards reference any of the members. Those shards locate them by the key in `owned`."""
 
 
 @frozen
 class BundleAnswer:
     bundle: BundleRow | None
     searched_to: bytes = b""
-    """Where a thorough search continues. It is empty at the end."""
+    """The `after` value for the next page of a `NextDueBundle.thorough` search. It is empty at the end."""
 
 
 @frozen
@@ -74,13 +76,22 @@ class FindBundle(ShardQuery[BundleAnswer]):
 
 @frozen
 class NextDueBundle(ShardQuery[BundleAnswer]):
-    """Asks for the oldest bundle past `after` that is under half live, or has a member changing storage class."""
+    """Asks for the oldest bundle after `after` that needs rewriting.
+
+    A bundle qualifies if more than half of its bytes are deleted, or if a member is changing its storage class.
+    """
 
     after: BlockId
     bucket: str = ""
-    """If set, finds a bundle of this bucket with any deleted bytes instead. Raises Busy while a split is trimmed."""
+    """If set, the query instead finds a bundle of this bucket that contains any deleted bytes.
+
+    It then raises Busy while the shard is still removing its sibling's rows after a split.
+    """
     thorough: bool = False
-    """If set, finds a bundle that is at least 1/8 deleted instead. Lacking an index, it searches only the next page."""
+    """If set, the query instead finds a bundle with at least 1/8 of its bytes deleted.
+
+    No index covers this condition, so each query searches only one page of bundles.
+    """
 
 
 @frozen
@@ -90,12 +101,13 @@ class NamesAnswer:
 
 @frozen
 class FindNames(ShardQuery[NamesAnswer]):
-    """Asks which of these blocks and members exist here, and returns their names (original IDs).
+    """Asks which of these blocks and bundle members exist in this shard, and returns their original IDs.
 
-    Each may be given by its current ID or by its name.
+    A block keeps its original ID (its "name") when its bytes move to another block. The query accepts both current and
+    original IDs.
 
-    A name stays when the bytes move to another block. Raises Busy while a split is being trimmed, and InvalidArgument
-    meta.limit for more than QUERY_PAGE_MAX.
+    Raises Busy while the shard is still removing its sibling's rows after a split. Raises InvalidArgument meta.limit
+    for more than QUERY_PAGE_MAX IDs.
     """
 
     blocks: tuple[BlockId, ...]

@@ -33,7 +33,10 @@ class MemberRow(NamedTuple):
 
 
 def new_name(bundle: BlockId, at: At) -> BlockId:
-    """Returns a new member name, made unique by the log index and, across shards, by the bundle's random half."""
+    """Returns an ID for a new bundle member.
+
+    The log index makes it unique within the shard. The random half of the bundle's ID makes it unique across shards.
+    """
     return BlockId(_MARK + at.index.to_bytes(7) + bundle[8:])
 
 
@@ -84,7 +87,7 @@ def set_storage_class(shard: Shard, name: BlockId, storage_class: str) -> None:
 
 
 def remove(shard: Shard, row: MemberRow, at: At) -> bool:
-    """Takes a member out of its bundle. Returns whether it was the last: then the caller releases the block."""
+    """Removes a member from its bundle. Returns True if the bundle is now empty, so the caller must release it."""
     if last := remove_without_tombstone(shard, row):
         _spend(shard.tx, row.bundle, at)
     return last

@@ -1,8 +1,8 @@
-"""The tables of bundles, from version 14 of a shard on.
+"""The tables for bundles, the blocks that several small objects share. Shards have them from version 14 on.
 
-`members` says where each member lies, how many extents name it, who stored it, and for which storage class it is to
-leave. `bundles` says how many bytes of a bundle are alive. `spent_bundles` has tombstones of recently released ones.
-All three identify a bundle by the original ID of its block.
+`members` has each member's position, reference count, owner, and the storage class it is moving to. `bundles` has the
+number of live bytes in each bundle. `spent_bundles` has tombstones for recently released bundles. All three identify a
+bundle by the original ID of its block.
 """
 
 from __future__ import annotations
@@ -11,7 +11,10 @@ from dwd.meta.core.tx import Reader, Tx, has_table, has_version
 
 VERSION = 14
 SPARSE = "2 * live - length < 0"
-"""Selects the bundles worth compacting. With columns on both sides, SQLite would not use the partial index."""
+"""The SQL condition for bundles that are less than half live, and so worth compacting.
+
+SQLite would not use the partial index if the comparison had columns on both sides.
+"""
 _STATEMENTS = (
     (
         "CREATE TABLE members (name BLOB PRIMARY KEY, start INTEGER NOT NULL, length INTEGER NOT NULL,"

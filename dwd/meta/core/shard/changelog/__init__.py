@@ -1,1 +1,4 @@
-"""Provides backups with an ordered scan of all versions, and a changelog that is retained while a hold exists."""
+"""Provides backups with an ordered scan of all versions, and with a changelog.
+
+Changes are retained only while a backup has a hold on them, which works like a replication slot.
+"""

@@ -15,7 +15,7 @@ from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.core.shard.rows import PlacedBlock
 
 HISTORY_LOST = "meta.history_lost"
-"""The code of the Conflict that says that a hold is missing, broken, or trimmed too far."""
+"""The error code for changes that are not retained: their hold is missing, has overflowed or was trimmed."""
 
 
 @frozen
@@ -42,7 +42,10 @@ class TrimHistory:
 
 @frozen
 class ReleaseHold:
-    """Breaks a hold and deletes it with its changelog. If Receipt.more is set, send the command again."""
+    """Stops retaining changes for a hold, and deletes the hold with its changelog.
+
+    If Receipt.more is set, send the command again.
+    """
 
     hold: str
 
@@ -74,12 +77,12 @@ class ImagesAnswer:
     images: tuple[VersionImage, ...]
     more: bool
     last_number: int = 0
-    """The index of the last image among the changes that its command made."""
+    """The position of the page's last change among the changes made by the same command."""
 
 
 @frozen
 class ScanVersions(ShardQuery[ImagesAnswer]):
-    """Asks for a page of a bucket's versions, markers and conflict records, ascending by key and then by name."""
+    """Asks for a page of a bucket's versions, delete markers and conflict records, by key and then version ID."""
 
     bucket: str
     prefix: str = ""
@@ -90,8 +93,10 @@ class ScanVersions(ShardQuery[ImagesAnswer]):
 
 @frozen
 class HistoryPage(ShardQuery[ImagesAnswer]):
-    """Asks for a page of the changes with stamps in (after, through], oldest first. With `after_number` it begins
-    among the changes of the stamp `after`. Raises Conflict HISTORY_LOST.
+    """Asks for a page of the changes with stamps in (after, through], oldest first.
+
+    One command can make several changes with the same stamp. To resume among those of the stamp `after`, pass the
+    previous page's `last_number` as `after_number`. Raises Conflict HISTORY_LOST.
     """
 
     hold: str
@@ -103,7 +108,10 @@ class HistoryPage(ShardQuery[ImagesAnswer]):
 
 @frozen
 class HoldRow:
-    """The state of a hold. Unless broken, it has every change after `since`. If empty, `oldest` and `newest` are 0."""
+    """The state of a changelog hold, which retains every change after `since` unless it is `broken`.
+
+    `oldest` and `newest` are the stamps of the first and last retained changes, or 0 if there are none.
+    """
 
     hold: str
     bucket: str

@@ -1,4 +1,4 @@
-"""Carries out SetHold, TrimHistory and ReleaseHold."""
+"""Creates, trims and releases the holds that retain a shard's changelog for backups."""
 
 from __future__ import annotations
 

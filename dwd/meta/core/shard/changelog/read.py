@@ -1,4 +1,4 @@
-"""Answers ScanVersions, HistoryPage and GetHolds."""
+"""Reads pages of versions, pages of the changelog, and the holds that retain the changelog."""
 
 from __future__ import annotations
 

@@ -57,9 +57,9 @@ class ChangelogWriter:
             self.touched[bucket, key, version] = holds
 
     def retain_deleted_data(self, bucket: str, key: bytes, version: int, size: int, place: Row, at: At) -> int:
-        """Passes a deleted version's data to the holds that cover it, and returns their number.
+        """Keeps a deleted version's data for the changelog holds that cover its key. Returns the number of such holds.
 
-        The version must have been touched. `place` is (inline ID, blocks, manifest).
+        Call `touch` for the version first. `place` is (inline ID, blocks, manifest).
         """
         holds = self.touched.get((bucket, key, version), ())
         for hold in holds:
@@ -67,7 +67,7 @@ class ChangelogWriter:
         return len(holds)
 
     def record(self, at: At) -> None:
-        """Writes the images at the end of a command that has touched versions."""
+        """Writes a changelog row for each version that the current command changed. Call it when the command ends."""
         for name, holds in self.touched.items():
             if name[2] == NULL_VERSION:
                 image = self._tx.row(_NULL, name[:2])

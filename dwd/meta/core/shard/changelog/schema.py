@@ -9,7 +9,7 @@ INHERITED_VERSION = 19
 """From this version on, the children of a split or a merge inherit the holds and the changelog of their parents."""
 _CONTENT = "size, etag, headers, checksum, part_count, sealing, inline_id, blocks, manifest"
 IMAGE = f"versioned, modified, marker, lock_mode, lock_until, held, {_CONTENT}"
-"""The columns of `history` that describe a version. The next three select the same from the other tables."""
+"""The columns of `history` that describe a version. The OF_ constants select these values from other tables."""
 OF_OBJECTS = f"0, modified, 0, 0, 0, 0, {_CONTENT}"
 OF_VERSIONS = f"1, stamp, marker, lock_mode, lock_until, held, {_CONTENT}"
 OF_DISPLACED = f"0, stamp, marker, lock_mode, lock_until, held, {_CONTENT}"

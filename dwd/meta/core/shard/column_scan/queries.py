@@ -8,7 +8,7 @@ from dwd.base.frozen import frozen
 from dwd.meta.core.query import ShardQuery
 
 ROWS_MAX = 16_384
-"""Bounds the read transaction of a page."""
+"""The most rows in a page. The limit keeps each read transaction short."""
 
 
 class ObjectFact(IntEnum):
@@ -56,7 +56,7 @@ class ScanObjects(ShardQuery[ObjectColumns]):
     versions: bool = False
     """Asks for all versions and delete markers instead, by key and newest first."""
     below: int = 0
-    """Unless it is 0, the versions of the key `first` begin below this stamp."""
+    """If nonzero, the scan returns only those versions of the key `first` that are older than this stamp."""
     secret: bytes = b""
     """Objects whose key envelope begins with these two bytes reveal no content type, metadata or checksum."""
     limit: int = ROWS_MAX

@@ -1,7 +1,8 @@
-"""Delays the events of a strong bucket until Paxos decides whether their writes happened, and in which order.
+"""Delays the notifications of a strong (linearizable) bucket until Paxos decides which writes happened, in which order.
 
-A region may learn of a later write first, and never show its own. So the event is emitted when the draft is decided.
-A replicated write that arrives meanwhile waits too, because the draft may be ordered before it.
+A local write is a draft until it is decided. A region may learn of a later write first, so that its own write never
+becomes visible. The event is therefore emitted when the draft is decided. The event of a replicated write that arrives
+meanwhile also waits, because the draft may be ordered before that write.
 """
 
 from __future__ import annotations
@@ -32,7 +33,10 @@ def hold_replicated(shard: Shard, bucket: str, key: bytes, dot: int) -> None:
 
 
 def emit_decided_events(shard: Shard, bucket: str, key: bytes, decree: Decree) -> bool:
-    """Emits the events that a chosen Paxos value confirms. Returns whether they include that of its own write."""
+    """Emits the delayed events of the writes that the chosen Paxos value `decree` confirms.
+
+    Returns whether it emitted an event for the write that `decree` makes current.
+    """
     if not shard.outbox.watches(bucket):
         return False
     drafts = {
