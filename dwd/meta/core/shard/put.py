@@ -24,7 +24,11 @@ from dwd.meta.core.tx import At
 INLINE_SEALING_BYTES_MAX = 1 * KIB
 """The most that encryption may add to inline bytes."""
 Draftable = PutObject | DeleteObject | CopyInsideShard | CompleteUpload
-"""Commands that only create a draft for Paxos if `era` holds a strong bucket's epoch. Receipt.count is its ID."""
+"""The commands that can write to a strong (linearizable) bucket.
+
+If `era` holds the epoch of that bucket's config, the command only stores a draft, which Paxos must then accept.
+Receipt.count is the draft's ID.
+"""
 
 
 def put_object(shard: Shard, command: PutObject, at: At) -> Receipt:
@@ -73,7 +77,11 @@ def store_object(
     old: objects.Present | None,
     at: At,
 ) -> int:
-    """Stores the object as the latest version, an imported one, or a strong bucket's draft. Returns its ID."""
+    """Stores the object, and returns its version ID.
+
+    It normally becomes the latest version. An import keeps its original timestamp. In a strong bucket the object is
+    only a draft until Paxos decides.
+    """
     if command.era:
         return drafts.write(shard, command.bucket, command.key, new, at)
     if not isinstance(command, CopyInsideShard) and command.imported is not None:

@@ -25,7 +25,7 @@ from dwd.meta.core.shard.rows import (
 
 QUERY_PAGE_MAX = 1_000
 PAGE_BYTES_MAX = 4 * MIB
-"""A page ends with the item that takes its keys and headers past this size. It still fits in one message."""
+"""A page ends once the total size of its keys and headers exceeds this. Such a page still fits in one message."""
 FROM_THE_START = BlockId(b"")
 EVERY_BUCKET = ""
 
@@ -91,7 +91,7 @@ class GetBlocks(ShardQuery[BlocksAnswer]):
     length: int
     limit: int = 64
     even_deleted: bool = False
-    """Also reads what is left of a deleted object's list. The caller must check the answer for gaps."""
+    """If set, a deleted object's remaining blocks are returned too. The caller must check the answer for gaps."""
 
 
 @frozen
@@ -246,9 +246,10 @@ class HoldingsAnswer:
 
 @frozen
 class GetHoldings(ShardQuery[HoldingsAnswer]):
-    """Asks for a bucket's block counts, in O(schemes in use). EVERY_BUCKET gives the sum, in O(buckets).
+    """Asks for a bucket's block counts by redundancy scheme and health. The cost is O(schemes in use).
 
-    With a `limit`, it lists that many buckets after `after`, each by name. Release 1.2 returns the sum instead.
+    EVERY_BUCKET asks for the sum over all buckets, which costs O(buckets). With a `limit`, the answer instead has
+    separate counts for that many buckets after `after`. Release 1.2 ignores `limit` and returns the sum.
     """
 
     bucket: str
@@ -304,7 +305,10 @@ class BlockPage(ShardQuery[BlockPageAnswer]):
 
 @frozen
 class BucketBlocksAnswer:
-    """A bucket's blocks among `scanned` rows, by (placement bits, ID). With `more`, continue after `next_after`."""
+    """The blocks of one bucket that were found among `scanned` rows, sorted by (placement bits, ID).
+
+    If `more` is set, continue after `next_after`.
+    """
 
     blocks: tuple[OwnedBlock, ...]
     scanned: int
@@ -333,7 +337,11 @@ class FindBlocks(ShardQuery[BlockPageAnswer]):
 
 @frozen
 class PlacedCount:
-    """The number and total size of the blocks of one profile for which `CountPlaced.slots[rank]` gives `slot`."""
+    """The number and total size of one group of the blocks that `CountPlaced` counted.
+
+    These blocks have the same `profile`. In each one's partition, the selected device number `rank` (from 0) is at
+    position `slot` of the device list.
+    """
 
     profile: str
     rank: int
@@ -351,10 +359,11 @@ class PlacedCounts:
 
 @frozen
 class CountPlaced(ShardQuery[PlacedCounts]):
-    """Asks the shard to count the blocks of a layout that have fragments on certain devices.
+    """Asks the shard to count the blocks of a layout that have fragments on a selected set of devices.
 
-    `slots[r]` has one byte per partition: the position of the (r + 1)th such device in the partition's device list, or
-    255 if there is none. Blocks that await repair are not counted, and RepairPage lists them.
+    Each element of `slots` has one byte per partition. `slots[0]` gives the position of the first selected device in
+    the partition's device list, `slots[1]` that of the second, and so on. A byte of 255 means that there is no such
+    device. Blocks that await repair are not counted; RepairPage lists those blocks.
     """
 
     epoch: LayoutEpoch

@@ -46,7 +46,8 @@ def aged_versions(reader: Reader, query: AgedVersions) -> AgedAnswer:
 def _scan_objects(reader: Reader, query: AgedVersions) -> AgedAnswer:
     """Scans the objects that have no other versions.
 
-    The window doubles while few rows match. It starts small so that rows are not read twice when most match.
+    It examines a range of rows at a time, and doubles the range until the page is full. The first range is small, so
+    that rows are not read twice when most of them match.
     """
     prefix, limit = query.prefix.encode(), page_limit(query.limit)
     seek, end = bounds.scan_range(reader, query.bucket, prefix, query.after_key.encode())

@@ -118,7 +118,10 @@ def find_blocks(reader: Reader, query: FindBlocks) -> BlockPageAnswer:
 
 
 def count_placed(reader: Reader, query: CountPlaced) -> PlacedCounts:
-    """Counts blocks by device position, in one pass per rank, so that no rows leave the shard."""
+    """Counts the blocks that have fragments on the query's devices, grouped by profile and device position.
+
+    SQLite makes one pass for each element of `query.slots`, so no rows have to leave the shard.
+    """
     totals, stride = [], query.stride if query.stride > 1 else 0
     for rank, slots in enumerate(query.slots):
         if not 0 < len(slots) == query.partitions:
@@ -137,7 +140,10 @@ def count_placed(reader: Reader, query: CountPlaced) -> PlacedCounts:
 
 
 def _make_start_key(after: BlockId, place: int) -> tuple[Value, Value]:
-    """Returns the exclusive (place, ID) start of a page. An ID of all ones sorts after every block of a place."""
+    """Returns the (placement bits, block ID) after which a page starts.
+
+    If `after` is empty, the page starts after all blocks with the placement bits `place`.
+    """
     return (placement_of(after), after) if after else (place, b"\xff" * 17)
 
 

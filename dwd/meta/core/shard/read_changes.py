@@ -1,6 +1,6 @@
 """Reads the change feed: the latest state of every key and version that changed after a log index.
 
-Invariant: what one command changed comes in one page.
+Invariant: all changes made by one command are returned in the same page.
 """
 
 from __future__ import annotations
@@ -47,12 +47,12 @@ def changes(reader: Reader, query: ChangesPage) -> ChangesAnswer:
 def _read_page(reader: Reader, after: LogIndex, limit: int) -> list[Change]:
     own = bounds.own_rows_sql(reader)
 
-    def rows(statement: LiteralString) -> list[Row]:
+    def read_rows(statement: LiteralString) -> list[Row]:
         return list(reader.rows(f"{statement} AND {own} ORDER BY changed LIMIT ?", (after, limit)))
 
-    version_rows = rows(_VERSIONS) if versions.supports_versioning(reader) else []
+    version_rows = read_rows(_VERSIONS) if versions.supports_versioning(reader) else []
     known = {(row[0], row[2], row[3]) for row in version_rows}
-    others = [row for row in (*rows(_OBJECTS), *rows(_TOMBSTONES)) if (row[0], row[2], row[3]) not in known]
+    others = [row for row in (*read_rows(_OBJECTS), *read_rows(_TOMBSTONES)) if (row[0], row[2], row[3]) not in known]
     merged = [*(_decode_change(row, kept=True) for row in version_rows), *(_decode_change(row) for row in others)]
     return sorted(merged, key=lambda change: change.changed)[:limit]
 

@@ -50,10 +50,10 @@ _INLINE_ID, _BLOCKS, _MANIFEST = 11, 12, 9
 _LATEST = f"SELECT {objects.COLUMNS}, 1, 0, 0, 0, 0, 1 FROM objects WHERE bucket = ?1 AND key >= ?2 AND key < ?3"
 _KEPT = f"SELECT {objects.VERSION_COLUMNS}, 0 FROM versions WHERE bucket = ?1 AND key >= ?2 AND key < ?3"
 _VERSIONS_PAGE = f"{_LATEST} AND version = 0 UNION ALL {_KEPT} ORDER BY 2, 5 DESC, 20"
-"""Merges both tables in order.
+"""The SQL that lists the rows of `objects` and `versions` together, in order.
 
-A key's latest version is in both. Its row from `objects` sorts second, and Python skips it. If SQLite filtered those
-rows, it might scan a whole bucket to find one that it can keep.
+A key's latest version is in both tables. The duplicate from `objects` sorts second, and Python skips it. If SQLite
+filtered out the duplicates, it might scan a whole bucket before it found a row to return.
 """
 _PAGE_WITHOUT = f"{_LATEST} AND version = 0 ORDER BY key"
 _FROM_OBJECTS = 19
@@ -80,7 +80,7 @@ def head(reader: Reader, query: HeadObject) -> ObjectAnswer:
 def _find(
     reader: Reader, query: HeadObject | GetObject | GetPartBounds | GetObjectParts
 ) -> tuple[Row, ObjectRow] | None:
-    """Returns the requested version as a raw row that starts with `objects.COLUMNS`, and decoded."""
+    """Returns the requested version both as a raw row, which starts with `objects.COLUMNS`, and in decoded form."""
     key = query.key.encode()
     row = versions.select(reader, objects.VERSION_COLUMNS, query.bucket, key, query.version)
     if row is not None:
@@ -103,7 +103,7 @@ def get(reader: Reader, query: GetObject) -> ObjectAnswer:
             raise NotFound("meta.no_inline_data", "the object's bytes are not in this database")
         return ObjectAnswer(object=version, inline=data[0])
     offset, end = _resolve_range(version.size, query)
-    placed, more = select_range_blocks(_walk(reader, row, offset), offset, end, page_limit(query.limit))
+    placed, more = select_range_blocks(_iter_object_blocks(reader, row, offset), offset, end, page_limit(query.limit))
     return ObjectAnswer(object=version, blocks=placed, more=more)
 
 
@@ -200,7 +200,7 @@ def _resolve_range(size: int, query: GetObject) -> tuple[int, int]:
     return query.offset, size if query.length < 0 else min(size, query.offset + query.length)
 
 
-def _walk(reader: Reader, row: Row, offset: int) -> Iterator[PlacedBlock]:
+def _iter_object_blocks(reader: Reader, row: Row, offset: int) -> Iterator[PlacedBlock]:
     if row[_MANIFEST] is not None:
         yield from _walk_manifest(reader, row[_MANIFEST], offset)
     elif row[_BLOCKS] is not None:
@@ -217,7 +217,10 @@ def _walk_manifest(reader: Reader, manifest: int, offset: int, *, even_deleted: 
 
 
 def walk_list(reader: Reader, target: int, base: int, within: int) -> Iterator[PlacedBlock]:
-    """Yields a list's blocks from the row that contains its byte `within`. `base` is its offset in the object."""
+    """Yields the blocks of the block list `target`, starting with the row that contains byte `within` of the list.
+
+    `base` is the offset at which the list starts in the object.
+    """
     salt_row = reader.row("SELECT salt FROM lists WHERE list = ?", (target,))
     salt = b"" if salt_row is None else salt_row[0]
     starts = [row[0] for row in reader.rows("SELECT start FROM list_rows WHERE list = ? ORDER BY position", (target,))]
@@ -247,9 +250,10 @@ def locate_extents(reader: Reader, encoded: bytes, base: int, within: int, salt:
 
 
 def _locate(reader: Reader, name: BlockId, own: Bounds | None) -> tuple[OwnedBlock, BundleMember | None, bool]:
-    """Resolves a block name to its block, its bundle member, and whether another shard owns it.
+    """Looks up the block that an extent references as `name`.
 
-    Rows outside `own` are stale leftovers of a split.
+    Returns the block, the bundle member if the block is a bundle, and whether another shard owns the block. Rows
+    outside the key range `own` are stale leftovers of a split.
     """
     bundled = members.find(reader, name)
     member = bundled.member if bundled else None

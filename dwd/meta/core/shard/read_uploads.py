@@ -99,20 +99,20 @@ def list_uploads(reader: Reader, query: ListUploads) -> UploadsAnswer:
             (query.bucket, *seek, end),
         ):
             if len(rows) + len(prefixes) == limit or size > PAGE_BYTES_MAX:
-                return _answer(rows, prefixes, truncated=True)
+                return _build_page(rows, prefixes, truncated=True)
             rolled = common_prefix(row[1], prefix, delimiter)
             if rolled is not None:
                 break
             rows.append(row)
             size += len(row[1]) + len(row[4]) + len(row[6])
         if rolled is None:
-            return _answer(rows, prefixes, truncated=False)
+            return _build_page(rows, prefixes, truncated=False)
         prefixes.append(rolled)
         size += len(rolled)
         seek = (successor(rolled), "")
 
 
-def _answer(rows: list[Row], prefixes: list[bytes], *, truncated: bool) -> UploadsAnswer:
+def _build_page(rows: list[Row], prefixes: list[bytes], *, truncated: bool) -> UploadsAnswer:
     return UploadsAnswer(
         uploads=tuple(_decode_upload(row) for row in rows),
         prefixes=tuple(p.decode() for p in prefixes),

@@ -1,6 +1,7 @@
-"""Counts references to blocks, bundle members and foreign names, which are blocks that another shard owns.
+"""Counts references to blocks, to bundle members, and to blocks that another shard owns ("foreign" blocks).
 
-Dropping the last reference queues a block for garbage collection, but only leaves a foreign name unused.
+Dropping the last reference to a local block queues it for garbage collection. A foreign block is only left marked as
+unused.
 """
 
 from __future__ import annotations
@@ -81,7 +82,10 @@ def end_claim(shard: Shard, name: BlockId, at: At) -> bool:
 
 
 def is_own(shard: Shard, name: BlockId) -> bool:
-    """Returns whether this shard owns the block. While a split is being trimmed, call `convert_to_foreign` first."""
+    """Returns whether this shard owns the block.
+
+    If the shard still has its sibling's rows after a split, call `convert_to_foreign` first.
+    """
     return bool(members.find(shard.tx, name) or blocks.find_named(shard.tx, name))
 
 

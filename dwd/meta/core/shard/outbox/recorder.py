@@ -1,7 +1,7 @@
 """Writes each command's events to the outbox in the same transaction, and removes them after delivery.
 
 Invariants:
-* the positions of one key's events rise, also over splits and merges, because log indexes do;
+* the positions of a key's events always increase, even across splits and merges, because they contain the log index;
 * after a `flush`, `outbox_queues` holds the sums of `outbox`, however the entries were cut into batches.
 """
 
@@ -55,15 +55,15 @@ class Outbox:
         return bucket in self._watched
 
     def add(self, bucket: str, key: bytes, change: ObjectChange) -> None:
-        """Buffers a change to a watched bucket. The command must not fail after this."""
+        """Buffers a change to a bucket that has notification rules. The command must not fail after this call."""
         self.changes.append((bucket, key, change))
 
     def record(self, at: At, *, by_lifecycle: bool) -> None:
-        """Queues each change of the command once for every webhook that wants it."""
+        """Writes the current command's buffered changes to the outbox, once for each webhook whose rules match."""
         changes, self.changes = self.changes, []
         for position, (bucket, key, change) in enumerate(changes, at.index << ORDINAL_BITS):
             event, origin = change.event, change.origin or at.origin or _NO_ORIGIN
-            owner, rules, exact_names = self._subscriptions.get(bucket) or self._load(bucket)
+            owner, rules, exact_names = self._subscriptions.get(bucket) or self._load_subscription(bucket)
             if not exact_names:
                 if by_lifecycle and event is Event.DELETED and change.version != CURRENT:
                     continue  # neither 1.1 nor AWS reports the expiry of an old version as a removal
@@ -95,7 +95,7 @@ class Outbox:
         sums[1] += content_bytes + events * (len(bucket) + len(webhook) + ROW_OVERHEAD_BYTES)
 
     def flush(self) -> None:
-        """Writes the sums of the batch."""
+        """Writes the buffered changes to each queue's event count and size."""
         while self._sums:
             queue, (events, size) = self._sums.popitem()
             self._tx.run(
@@ -128,7 +128,7 @@ class Outbox:
             self.adjust_totals(*queue, -len(rows), -sum([row[2] for row in rows]))
         return len(rows)
 
-    def _load(self, bucket: str) -> _Subscription:
+    def _load_subscription(self, bucket: str) -> _Subscription:
         owner, rules = self._tx.row("SELECT owner, rules FROM subscriptions WHERE bucket = ?", (bucket,)) or ("", b"")
         if len(self._subscriptions) >= CACHED_BUCKETS_MAX:
             self._subscriptions.clear()

@@ -26,7 +26,7 @@ from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.tx import Reader, Row
 
 PAGE_ROWS = STEP_ROWS
-"""One command can add a whole page to the retry queue."""
+"""The most entries in a page. It is chosen so that one command can add a whole page to the retry queue."""
 _COLUMNS = ", ".join(f"e.{column}" for column in entries.COLUMNS.split(", "))
 _SIGHTINGS = f"""
 SELECT {_COLUMNS}, coalesce(d.since, e.since), coalesce(d.reason, ''),
@@ -43,7 +43,7 @@ WHERE e.bucket = ?1 AND e.leaf = ?3
 def answer(reader: Reader, query: SurveyQuery) -> object:
     """Runs an anti-entropy query, and raises the errors that the query documents.
 
-    Until a split is trimmed, only queries for single keys are answered.
+    Until the shard has removed its sibling's rows after a split, only queries for single keys are answered.
     """
     if not isinstance(query, SurveyKey):
         bounds.require_trimmed(reader)
@@ -79,7 +79,7 @@ def sum_nodes(terms: Iterable[Row]) -> tuple[TreeNode, ...]:
 
 
 def leaf_sort_key(slot: Slot | None) -> tuple[int, bytes, int]:
-    """Returns a slot's sort key in leaf order. None sorts first."""
+    """Returns a sort key that orders versions by Merkle leaf, key and version ID. None sorts first."""
     return (-1, b"", 0) if slot is None else (leaf_of(slot.key.encode()), slot.key.encode(), slot.name)
 
 
@@ -120,11 +120,11 @@ def _read_failures(reader: Reader, query: SurveyFailures) -> list[Row]:
 
 def _build_page(reader: Reader, query: SurveyLeaves | SurveyKey | SurveyFailures, rows: list[Row]) -> SightingsAnswer:
     rules, _ = filters.read_feed_filters(reader, query.bucket, query.region)
-    sightings = tuple(_decode_sighting(reader, query.bucket, rules, row) for row in rows[:PAGE_ROWS])
+    sightings = tuple(_decode_entry_status(reader, query.bucket, rules, row) for row in rows[:PAGE_ROWS])
     return SightingsAnswer(sightings=sightings, more=len(rows) > PAGE_ROWS)
 
 
-def _decode_sighting(reader: Reader, bucket: str, rules: str, row: Row) -> Sighting:
+def _decode_entry_status(reader: Reader, bucket: str, rules: str, row: Row) -> Sighting:
     entry, (since, reason, delivery) = entries.entry_of(row[:-3]), row[-3:]
     return Sighting(
         slot=entry.slot,

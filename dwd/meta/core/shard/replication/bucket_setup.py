@@ -35,13 +35,16 @@ SELECT coalesce(max(min(cursor, coalesce(
     (SELECT min(changed) - 1 FROM debts WHERE bucket = ?1 AND region = feeds.region), cursor
 ))), 0) FROM feeds WHERE bucket = ?1 AND filters = ''
 """
-"""The position up to which some other region has every entry."""
+"""The SQL for the feed position up to which at least one other region has received every entry."""
 _KEYS = {"debts": "key, slot, region", "entries": "leaf, key, slot", "leaves": "leaf", "decisions": "number"}
 """The tables that are cleared in batches, each with the rest of its primary key."""
 
 
 def start_replication(shard: Shard, command: ShareBucket, at: At) -> Receipt:
-    """Applies ShareBucket. If the bucket's identity has changed, it is offered to all regions again."""
+    """Starts replicating a bucket, or updates its peer regions and their filters.
+
+    If the bucket's federation-wide identity has changed, all its entries are offered to all regions again.
+    """
     tx, bucket = shard.tx, command.bucket
     if command.own in command.peers or not all(0 < number <= REGION_ID_MAX for number in (command.own, *command.peers)):
         raise InvalidArgument("geo.malformed", f"regions have different numbers from 1 to {REGION_ID_MAX}")
@@ -77,7 +80,7 @@ def start_replication(shard: Shard, command: ShareBucket, at: At) -> Receipt:
 
 
 def first_register(shard: Shard, bucket: str, stamp: int) -> Register:
-    """Returns the register of a version that was written at `stamp`, before its bucket was replicated."""
+    """Returns the initial CRDT state for a version written at `stamp`, before its bucket was replicated."""
     return Register(dot=dot_at(stamp, shard.region_for(bucket)))
 
 

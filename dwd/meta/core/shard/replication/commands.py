@@ -24,14 +24,15 @@ DROP_COPIES_VERSION = 19
 
 @frozen
 class SetWriteGate:
-    """Makes the shard refuse this region's writes with the message `refusal`, or accept them if that is empty. It has
-    no effect if the shard follows a later revision of the federation config.
+    """Makes the shard refuse this region's writes with the message `refusal`. An empty message allows writes again.
+
+    The command has no effect if the shard has already seen a later `revision` of the federation config.
     """
 
     revision: int
     refusal: str
     pacts: tuple[Pact, ...] = ()
-    """The configs of strong buckets. These buckets accept only drafts."""
+    """The configs of the strong (linearizable) buckets. Writes to these buckets must go through Paxos."""
 
 
 @frozen
@@ -48,14 +49,14 @@ class ShareBucket:
     filters: tuple[str, ...] = ()
     """`Replication.filters` of each peer, in their order."""
     stale: bool = False
-    """This region no longer hosts the bucket.
+    """Whether this region no longer hosts the bucket.
 
-    Other regions can seed new peers, so those get only the entries that this region has not sent yet.
+    A new peer then gets only the entries that this region has not sent anywhere yet. Other regions can supply the rest.
     """
     added: tuple[RegionId, ...] = ()
-    """Peers that may have left and dropped their copies.
+    """The peer regions that may have left earlier and dropped their copies.
 
-    From DROP_COPIES_VERSION on, a new feed also offers them the entries that they sent themselves.
+    From DROP_COPIES_VERSION on, such a peer's new feed also includes the entries that originally came from that peer.
     """
 
 
@@ -84,12 +85,15 @@ class CollectTombstones:
 
 @frozen
 class Copy:
-    """A local copy to drop, with the feed position that its entry had when regions were compared."""
+    """A local version to drop. `changed` is its feed position at the time when the regions were compared."""
 
     slot: Slot
     changed: Stamp
     withdrawn: bool = False
-    """Drops the copy even if another region lacks it, unless it is locked. Its tombstone loses to every write."""
+    """If set, the version is dropped even if another region lacks it. A locked version is still kept.
+
+    The resulting tombstone loses to every write.
+    """
     lost_to: Stamp = NO_DOT
     """If set, a withdrawn object is kept as a conflict record that lost to this write."""
 
@@ -128,8 +132,10 @@ class SettleDebts:
 
 @frozen
 class StageRemote:
-    """Appends a block to a version that arrives from another region, at byte `within` of its list number `part`.
-    Refused: Busy geo.piece_misplaced where the list has another length.
+    """Stages one block of a version that is arriving from another region.
+
+    The block is appended to the block list of part `part`, at byte offset `within`. Fails with Busy geo.piece_misplaced
+    if the list does not end at that offset.
     """
 
     bucket: str

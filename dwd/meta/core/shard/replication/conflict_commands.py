@@ -18,9 +18,9 @@ DECISIONS_MAX = 500
 """The most decisions that a shard remembers for each bucket."""
 LOSER_DELETED_VERSION = 19
 REPLACEMENTS_VERSION = 19
-"""From this version on, a region keeps each side of a conflict until it receives that side's replacement."""
+"""From this shard version on, a region keeps each conflicting write until the write that replaces it arrives."""
 KEEP_EDITS_VERSION = 19
-"""From this version on, edits of tags and access survive a concurrent resolution write."""
+"""From this shard version on, tag and ACL edits survive a concurrent automatic conflict resolution."""
 
 
 class Keep(IntEnum):
@@ -45,9 +45,9 @@ class ConflictRecord:
     is_early: bool
     """The record came to this region before the write that it lost to."""
     is_overtaken: bool
-    """A client wrote or deleted the key after it had seen a side of the conflict."""
+    """Whether a client wrote or deleted the key after seeing one of the conflicting writes."""
     is_current_overtaken: bool
-    """The current side is a conflicting version that a resolution restored after a client overwrote it."""
+    """Whether conflict resolution restored the current version although a client had already overwritten it."""
     is_loser_deleted: bool = False
     """A client deleted the key in a region that had the conflicting version. Set from LOSER_DELETED_VERSION on."""
 
@@ -68,7 +68,7 @@ class ConflictRecord:
 
     @property
     def has_later_version(self) -> bool:
-        """Whether the key has a named version that is newer than the slot in conflict."""
+        """Whether the key has a version with its own ID that is newer than the conflicting null version."""
         return self.current_row is not None and self.current_row.version != NULL_VERSION
 
 
@@ -99,7 +99,7 @@ class MergedObject:
 
 @frozen
 class CloseConflict:
-    """Atomically closes the conflict record of the write `dot`, and writes the chosen result.
+    """Atomically closes a conflict record and writes the chosen result. `dot` identifies the losing write.
 
     Refused: NotFound geo.no_such_conflict; Conflict geo.conflict_changed, geo.conflict_key_taken; Busy
     geo.winner_under_way; PermissionDenied meta.quota_exceeded; InvalidArgument.
@@ -111,17 +111,20 @@ class CloseConflict:
     versioning: Versioning
     dot: Stamp
     seen: Stamp
-    """`ConflictRecord.current_stamp` when it was decided. Keep.BOTH does not depend on it."""
+    """`ConflictRecord.current_stamp` at the time of the decision. It must still match, except with Keep.BOTH."""
     keep: Keep
     who: str
     automatic: bool = False
-    """A strategy decided, so a resolution write replaces the current side (`dwd.base.crdt.resolutions`)."""
+    """Whether a conflict strategy made the decision, rather than a person.
+
+    The current version is then replaced by a special resolution write (see `dwd.base.crdt.resolutions`).
+    """
     suffix: str = ""
     """With Keep.BOTH, the suffix of the conflicting version's new key. That key must belong to this shard."""
     merged: MergedObject | None = None
     inline: bytes | None = field(default=None, repr=False)
     sealing: bytes = field(default=b"", repr=False)
-    """With Keep.BOTH and Keep.MERGED, this and `inline` are encrypted for the key that is written."""
+    """The key envelope. With Keep.BOTH and Keep.MERGED, it and `inline` are encrypted for the target object key."""
     lock: Lock = UNLOCKED
     room: Room | None = None
 

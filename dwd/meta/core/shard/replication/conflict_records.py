@@ -1,8 +1,8 @@
 """Stores the writes and deletions that lost a conflict (`dwd.base.crdt.resolutions`).
 
-A losing write becomes a conflict record. A losing deletion becomes a trace, which is a tombstone from the start. Both
-use the slot `conflict_version_id(dot)`. A closed record is a tombstone with its own dot, and still shows what the
-record's writer had seen.
+A losing write becomes a conflict record. A losing deletion becomes a tombstone called a trace. Both are stored under
+the version ID `conflict_version_id(dot)`, where the dot is the change's timestamp and region. Closing a record turns it
+into a tombstone with a new dot. That tombstone still shows which writes the losing writer had seen.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from dwd.meta.core.shard.versions import Version
 from dwd.meta.core.tx import At, Reader, has_version
 
 SUCCESSORS_MAX = 64
-"""How many of a key's later conflicting versions are checked for having seen a write."""
+"""The most later conflict records of a key that are searched for a change that superseded a given write."""
 _LATER = (
     f"SELECT {entries.COLUMNS} FROM entries"
     " WHERE bucket = ? AND leaf = ? AND key = ? AND slot > ? ORDER BY slot LIMIT ?"
@@ -32,7 +32,8 @@ _LATER = (
 def record_losing_write(
     shard: Shard, bucket: str, slot: Slot, here: Register, there: Register, found: Version | None, at: At
 ) -> int:
-    """Records the local write or deletion that `there` replaces without having seen it.
+    """Records a conflict if the remote write `there` replaces the local write or deletion `here` without having seen
+    it.
 
     Returns the version ID under which to keep the losing data, or 0 if it need not be kept.
     """
@@ -72,7 +73,10 @@ def is_superseded(reader: Reader, bucket: str, key: str, register: Register) -> 
 
 
 def is_deleted(reader: Reader, bucket: str, key: str, loser: Register, winner: Register | None) -> bool:
-    """Returns whether a client's deletion saw the conflicting version, even if it lost or was overwritten."""
+    """Returns whether a client deleted the key after seeing the conflicting version `loser`.
+
+    The deletion counts even if it later lost a conflict or was overwritten.
+    """
     origin = resolutions.origin_of(loser)
     if (
         winner is not None
@@ -81,17 +85,20 @@ def is_deleted(reader: Reader, bucket: str, key: str, loser: Register, winner: R
     ):
         return True
     later = _find_successors(reader, bucket, key, loser)
-    return any(_is_trace(entry) or resolutions.follows_deletion(entry.register, origin) for entry in later)
+    return any(_is_losing_deletion(entry) or resolutions.follows_deletion(entry.register, origin) for entry in later)
 
 
 def undo_resolution(shard: Shard, bucket: str, key: str, versioning: Versioning, at: At) -> None:
-    """Undoes a resolution write that restored what a client deleted. Its data becomes a conflict record again."""
+    """Undoes an automatic conflict resolution that restored a version which a client had deleted.
+
+    The restored data becomes a conflict record again.
+    """
     slot = Slot(key=key, name=NULL_VERSION)
     old = entries.find(shard.tx, bucket, slot)
     if old is None or not resolutions.holds_restored_version(old.register):
         return
     version = slots.find(shard.tx, bucket, slot)
-    if version is None or not any(map(_is_trace, _find_successors(shard.tx, bucket, key, old.register))):
+    if version is None or not any(map(_is_losing_deletion, _find_successors(shard.tx, bucket, key, old.register))):
         return
     if version.lock.protects(stamp_ms(at.stamp)):
         return
@@ -107,5 +114,5 @@ def _find_successors(reader: Reader, bucket: str, key: str, register: Register) 
     return (entry for entry in map(entries.entry_of, rows) if resolutions.has_seen(entry.register, origin))
 
 
-def _is_trace(entry: SharedEntry) -> bool:
+def _is_losing_deletion(entry: SharedEntry) -> bool:
     return entry.register.deleted and entry.slot.name == conflict_version_id(entry.register.dot)

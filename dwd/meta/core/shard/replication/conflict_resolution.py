@@ -55,11 +55,11 @@ def close_conflict(shard: Shard, command: CloseConflict, at: At) -> Receipt:
     record, version = read_conflicts.find(shard.tx, bucket, slot), slots.find(shard.tx, bucket, slot)
     if record is None or version is None:
         raise no_such_conflict(bucket)
-    _check(command, record)
+    _validate_decision(command, record)
     replacement = _find_earlier_copy(shard.tx, command, version.content)
     if command.keep is not Keep.CURRENT and replacement is None:
         replacement = Replacement(suffix=command.suffix, dot=entries.upcoming_dot(shard, bucket, at))
-        _write(shard, command, record, version.content, at)
+        _write_chosen_object(shard, command, record, version.content, at)
     slots.remove_version(shard, bucket, slot, version, at)
     closed = build_resolution(record.loser, entries.upcoming_dot(shard, bucket, at), deleted=True)
     closed = replace(closed, replacement=replacement)
@@ -68,7 +68,7 @@ def close_conflict(shard: Shard, command: CloseConflict, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp)
 
 
-def _check(command: CloseConflict, record: ConflictRecord) -> None:
+def _validate_decision(command: CloseConflict, record: ConflictRecord) -> None:
     keep = command.keep
     if bool(command.suffix) != (keep is Keep.BOTH) or (command.merged is not None) != (keep is Keep.MERGED):
         raise InvalidArgument("geo.malformed", "keeping both sides takes a suffix, and merging takes an object")
@@ -87,7 +87,10 @@ def _check(command: CloseConflict, record: ConflictRecord) -> None:
 
 
 def _find_earlier_copy(tx: Tx, command: CloseConflict, lost: objects.Present) -> Replacement | None:
-    """Finds the conflicting version under its new key. Its sender may have failed before sending the tombstone."""
+    """Finds a copy of the conflicting version that already exists under the key with the suffix.
+
+    Another region may have sent that copy, and then failed before it sent the tombstone that closes the conflict.
+    """
     if not (command.automatic and command.suffix and has_version(tx, REPLACEMENTS_VERSION)):
         return None
     entry = entries.find(tx, command.bucket, Slot(key=command.key + command.suffix, name=NULL_VERSION))
@@ -100,7 +103,9 @@ def _needs_resolution_write(command: CloseConflict) -> bool:
     return command.automatic and command.keep in {Keep.LOSER, Keep.MERGED}
 
 
-def _write(shard: Shard, command: CloseConflict, record: ConflictRecord, lost: objects.Present, at: At) -> None:
+def _write_chosen_object(
+    shard: Shard, command: CloseConflict, record: ConflictRecord, lost: objects.Present, at: At
+) -> None:
     bucket, key = command.bucket, (command.key + command.suffix).encode()
     new, old = _build_object(shard.tx, command, lost), objects.find(shard.tx, bucket, key)
     fresh = () if command.merged is None or command.merged.block is None else (command.merged.block,)

@@ -33,7 +33,7 @@ def find(reader: Reader, bucket: str, slot: Slot) -> SharedEntry | None:
 
 
 def entry_of(row: Row) -> SharedEntry:
-    """Returns the entry of a row of COLUMNS."""
+    """Decodes a row of COLUMNS into a replication entry."""
     key, name, dot, deleted, history, size, etag, changed, since, source = row
     return SharedEntry(
         slot=Slot(key=key.decode(), name=name),
@@ -69,7 +69,7 @@ def put(
     etag: str = "",
     source: RegionId = HERE,
 ) -> None:
-    """Writes the entry in place of `old`, at the end of the feed."""
+    """Replaces the replication entry `old`, moves it to the end of the bucket's feed, and updates the Merkle tree."""
     tx, key = shard.tx, slot.key.encode()
     leaf = merkle.leaf_of(key)
     since = changed = upcoming_dot(shard, bucket, at, above=register.newest)
@@ -89,7 +89,7 @@ def put(
 
 
 def subtract_from_leaf(tx: Tx, bucket: str, entry: SharedEntry) -> None:
-    """Subtracts a removed entry from the sum of its leaf."""
+    """Subtracts a removed entry from the digest and version count of its Merkle leaf."""
     key = entry.slot.key.encode()
     digest = merkle.digest_of(key, entry.slot.name, entry.register, entry.etag)
     add_to_leaf(tx, bucket, merkle.leaf_of(key), -digest, -int(not entry.register.deleted))

@@ -27,9 +27,11 @@ def drop_copies(shard: Shard, command: DropCopies, at: At) -> Receipt:
         if entry is None or entry.changed != copy.changed:
             continue
         if copy.withdrawn:
-            dropped += _withdraw(shard, bucket, entry, copy.lost_to, at)
+            dropped += _replace_with_tombstone(shard, bucket, entry, copy.lost_to, at)
         elif not tx.row(_OWED, (bucket, key, copy.slot.name)):
-            _vacate(shard, bucket, entry, at, keep_as=0, notifies=False)  # the object lives on in other regions
+            _remove_local_version(
+                shard, bucket, entry, at, keep_as=0, notifies=False
+            )  # the object lives on in other regions
             entries.subtract_from_leaf(tx, bucket, entry)
             primary_key = (bucket, merkle.leaf_of(key), key, copy.slot.name)
             tx.run("DELETE FROM entries WHERE bucket = ? AND leaf = ? AND key = ? AND slot = ?", primary_key)
@@ -37,10 +39,11 @@ def drop_copies(shard: Shard, command: DropCopies, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, count=dropped)
 
 
-def _withdraw(shard: Shard, bucket: str, entry: SharedEntry, lost_to: Stamp, at: At) -> bool:
-    """Replaces a local version with a lowest-ranking tombstone. Returns False if the version is locked.
+def _replace_with_tombstone(shard: Shard, bucket: str, entry: SharedEntry, lost_to: Stamp, at: At) -> bool:
+    """Replaces a local version with a tombstone that loses to every write. Returns False if the version is locked.
 
-    Without a tombstone, the slot would reject other regions' versions that are older than the collected tombstones.
+    The tombstone lets other regions' versions in. Without any entry, a version older than the last collected tombstone
+    would be rejected as possibly deleted.
     """
     slot, keep_as = entry.slot, 0
     if (version := slots.find(shard.tx, bucket, slot)) is not None:
@@ -50,12 +53,14 @@ def _withdraw(shard: Shard, bucket: str, entry: SharedEntry, lost_to: Stamp, at:
             keep_as = conflict_records.record(
                 shard, bucket, slot.key, entry.register, Register(dot=lost_to), version, at
             )
-    _vacate(shard, bucket, entry, at, keep_as=keep_as, notifies=True)
+    _remove_local_version(shard, bucket, entry, at, keep_as=keep_as, notifies=True)
     entries.put(shard, bucket, slot, Register(dot=lowest_dot(shard.region_for(bucket)), deleted=True), at, old=entry)
     return True
 
 
-def _vacate(shard: Shard, bucket: str, entry: SharedEntry, at: At, *, keep_as: int, notifies: bool) -> None:
+def _remove_local_version(
+    shard: Shard, bucket: str, entry: SharedEntry, at: At, *, keep_as: int, notifies: bool
+) -> None:
     if not entry.register.deleted:
         versioned = shard.tx.row(_VERSIONED, (bucket, entry.slot.key.encode()))
         versioning = Versioning.ENABLED if versioned else Versioning.OFF

@@ -42,7 +42,10 @@ def advance(tx: Tx, command: AdvanceFeed, at: At) -> Receipt:
 
 
 def update_retry_queue(tx: Tx, command: SettleDebts, at: At) -> Receipt:
-    """Applies SettleDebts. An item stays in the retry queue if a later change of its slot is now pending."""
+    """Removes delivered versions from a region's retry queue, and adds the undelivered ones.
+
+    A delivered version stays in the queue if a later change to it is now pending.
+    """
     bucket, region = command.bucket, command.region
     if _read_cursor(tx, bucket, region) is not None:
         for debt in command.paid:

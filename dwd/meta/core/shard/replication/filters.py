@@ -27,13 +27,16 @@ _VERSIONS = (
 
 
 def read_feed_filters(reader: Reader, bucket: str, region: RegionId) -> tuple[str, int]:
-    """Returns a region's filters, and the position up to which earlier ones may have left entries out."""
+    """Returns a region's replication filters, and the feed position up to which former filters were in effect.
+
+    Entries before that position may have been skipped.
+    """
     row = reader.row("SELECT filters, sifted FROM feeds WHERE bucket = ? AND region = ?", (bucket, region))
     return ("", 0) if row is None else (row[0], row[1])
 
 
 def fingerprint(filters: str) -> str:
-    """Returns a short name of the filters, which is empty where there are none."""
+    """Returns a short hash of the filters, or an empty string if there are no filters."""
     return filters and hashlib.blake2b(filters.encode(), digest_size=8).hexdigest()
 
 
@@ -48,12 +51,12 @@ def is_filtered_out(reader: Reader, bucket: str, filters: str, entry: SharedEntr
 
 
 def rank_of(slot: Slot, dated: int) -> int:
-    """Returns a version's sort position within its key. A conflict record gets 0, as it succeeds no version."""
+    """Returns a version's sort position within its key. A conflict record gets 0, because it supersedes nothing."""
     return 0 if is_hidden_version(slot.name) else dated if slot.name == NULL_VERSION else slot.name
 
 
 def find_neighbor_versions(reader: Reader, query: FindRelatives) -> EntriesAnswer:
-    """Answers FindRelatives."""
+    """Returns the entries of a key's two lowest version IDs, and the first two and the last from `query.rank` on."""
     key = query.key.encode()
     row_key = (query.bucket, leaf_of(key), key)
     rows = [*reader.rows(f"{_VERSIONS} LIMIT 2", (*row_key, 0))]

@@ -26,7 +26,7 @@ LEASE_RENEWAL_MS = 3_600_000
 
 
 def make_content_needed_error() -> Busy:
-    """Returns the error for a version that wins, and came without all of its bytes."""
+    """Returns the error for a remote version that wins the merge, but whose data has not fully arrived."""
     return Busy("geo.content_needed", "the bytes of the version are not here yet")
 
 
@@ -68,7 +68,11 @@ def read_resume_offset(reader: Reader, query: GetArrived) -> int:
 
 
 def check(shard: Shard, command: MergeRemote, content: Content, at: At) -> None:
-    """Raises Busy geo.content_needed unless all bytes are here, InvalidArgument where they do not fit the content."""
+    """Validates the data and metadata of a version from another region.
+
+    Raises Busy geo.content_needed if some data has not arrived, or InvalidArgument if the data does not match
+    `content`.
+    """
     check_metadata(size=content.size, etag=content.etag, headers=content.headers, checksum=content.checksum)
     check_key_envelope(content.sealing)
     version_notes.check_lock(content.lock)
@@ -125,7 +129,7 @@ def _is_staged(command: MergeRemote, content: Content) -> bool:
 
 
 def _enumerate_lists(command: MergeRemote, content: Content) -> list[tuple[int, int]]:
-    """Returns the id and the bytes of each list."""
+    """Returns the ID and the size in bytes of each of the version's block lists."""
     slot, dot = Slot(key=command.key, name=command.slot), command.register.dot
     return [(_list_id(command.bucket, slot, dot, part), size) for part, size in enumerate(content.list_sizes)]
 

@@ -1,4 +1,4 @@
-"""Applies MergeRemote, which merges another region's state of a slot with the local state.
+"""Merges another region's state of one object version (a slot) with the local state. Each state is a CRDT register.
 
 Invariants:
 * the result depends only on the two registers, so merges may be repeated and reordered;
@@ -32,7 +32,7 @@ from dwd.meta.core.tx import At, has_version
 def merge_remote(shard: Shard, command: MergeRemote, at: At) -> Receipt:
     """Applies MergeRemote, or raises one of its errors before the first write."""
     bucket, slot, remote = command.bucket, Slot(key=command.key, name=command.slot), command.register
-    horizon = _admit(shard, command, at)
+    horizon = _validate_merge(shard, command, at)
     old, version = entries.find(shard.tx, bucket, slot), slots.find(shard.tx, bucket, slot)
     local = None if old is None else old.register
     if local is None and version is not None:
@@ -69,7 +69,10 @@ def merge_remote(shard: Shard, command: MergeRemote, at: At) -> Receipt:
 
 
 def make_maybe_deleted_error() -> Conflict:
-    """Returns the error for a version that was last known to exist before tombstones were collected."""
+    """Returns the error for a remote version that may have been deleted.
+
+    Tombstones have been collected since the version was last known to exist, so a deletion cannot be ruled out.
+    """
     return Conflict(
         "geo.maybe_deleted",
         "the version is older than deletions that a region has forgotten, and may be one of them",
@@ -77,7 +80,7 @@ def make_maybe_deleted_error() -> Conflict:
     )
 
 
-def _admit(shard: Shard, command: MergeRemote, at: At) -> Stamp:
+def _validate_merge(shard: Shard, command: MergeRemote, at: At) -> Stamp:
     """Validates the command, and returns the bucket's horizon: the position of its newest collected tombstone."""
     shard.check_key_writable(command.bucket, command.key.encode(), command.bucket_epoch)
     row = shard.tx.row("SELECT horizon FROM shares WHERE bucket = ? AND created = ?", (command.bucket, command.created))
@@ -93,7 +96,10 @@ def _admit(shard: Shard, command: MergeRemote, at: At) -> Stamp:
 
 
 def _propagate_edits(shard: Shard, command: MergeRemote, replaced: Register | None, at: At) -> None:
-    """Merges the edits of a replaced write into its conflict record, and into what a merge hook made of it."""
+    """Preserves the metadata edits of a write that was just replaced.
+
+    The edits are merged into the write's conflict record, and into any object that a merge hook built from that write.
+    """
     if replaced is None or replaced.notes == UNEDITED or command.slot != NULL_VERSION:
         return
     if not has_version(shard.tx, KEEP_EDITS_VERSION):
