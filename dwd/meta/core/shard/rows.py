@@ -35,7 +35,7 @@ class ObjectRow:
     checksum: str
     part_count: int
     manifest: int
-    """The id of the block lists of a large or multipart object; 0 when inline or its blocks come with the row."""
+    """The ID of a large or multipart object's manifest. It is 0 if the data is inline or the row lists the blocks."""
     inline_bytes: int
     """Length of the encrypted inline bytes; -1 when there are none."""
     sealing: bytes = field(default=b"", repr=False)
@@ -108,9 +108,12 @@ class PlacedBlock:
     length: int = 0
     """The extent's plaintext length. A value of 0 means the whole block."""
     member: BundleMember | None = None
-    """If `owned` is a bundle, the range of it that acts as this extent's block. The rest belongs to other objects."""
+    """If `owned` is a bundle (a block shared by small objects), the byte range that serves as this extent's block."""
     foreign: bool = False
-    """Another shard has the row, so `owned` has only a name, owner and length. `MetaClient` never returns these."""
+    """Whether another shard owns the block. If so, `owned` has only the block's ID, owner key and length.
+
+    `MetaClient` never returns such extents.
+    """
 
     @property
     def content(self) -> StoredBlock | BundleMember:

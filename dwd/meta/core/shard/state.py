@@ -228,7 +228,10 @@ class Shard:
         return known
 
     def set_write_gate(self, revision: int, refusal: str) -> None:
-        """Blocks local writes with the message `refusal`, or allows them if it is empty. Needs a newer revision."""
+        """Blocks local writes with the error message `refusal`, or allows them if the message is empty.
+
+        It does nothing unless `revision` is newer than the stored federation config revision.
+        """
         self.tx.run(
             "INSERT INTO write_gate VALUES (1, ?1, ?2)"
             " ON CONFLICT DO UPDATE SET revision = ?1, refusal = ?2 WHERE revision < ?1",
@@ -257,7 +260,8 @@ class Shard:
     def check_key_writable(self, bucket: str, key: bytes, epoch: int) -> None:
         """Raises unless a proposer that read the bucket at `epoch` may change the key.
 
-        This check suffices for a version that already exists in another region or storage class.
+        Unlike `admit`, it does not check that the region accepts writes. Use it for a version that already exists in
+        another region or storage class.
         """
         if not 0 < len(key) <= KEY_BYTES_MAX:
             raise InvalidArgument("meta.key_length", f"a key has 1 to {KEY_BYTES_MAX} bytes of UTF-8")
@@ -272,7 +276,7 @@ class Shard:
         self._admitted_epoch = epoch
 
     def fence_stale_writers(self, bucket: str) -> None:
-        """Raises the bucket's epoch to that of the last admitted command, so that staler writers are rejected."""
+        """Advances the bucket's epoch to that of the last validated write, so that older epochs are rejected."""
         if self.read_bucket_state(bucket)[0] < self._admitted_epoch:
             self.set_bucket_epoch(bucket, self._admitted_epoch, sealed=False)
 

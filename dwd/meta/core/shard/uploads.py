@@ -57,7 +57,7 @@ def _find(shard: Shard, bucket: str, key: bytes, upload: str) -> _Upload | None:
     return None if row is None else _Upload(headers=row[0], sealing=row[1])
 
 
-def _require(shard: Shard, bucket: str, key: bytes, upload: str) -> _Upload:
+def _require_upload(shard: Shard, bucket: str, key: bytes, upload: str) -> _Upload:
     state = _find(shard, bucket, key, upload)
     if state is None:
         raise NotFound("objects.no_such_upload", "the upload does not exist; it may have been completed or aborted")
@@ -91,10 +91,10 @@ def put_part(shard: Shard, command: PutPart, at: At) -> Receipt:
     shard.admit(command.bucket, key, command.bucket_epoch)
     check_metadata(size=command.size, etag=command.etag, headers=b"", checksum=command.checksum)
     check_key_envelope(b"", command.salt)
-    _check_number(command.number)
+    _check_part_number(command.number)
     if len(command.blocks) > INLINE_BLOCKS_MAX:
         raise InvalidArgument("meta.object_too_large", f"more than {INLINE_BLOCKS_MAX} blocks must be staged")
-    _require(shard, command.bucket, key, command.upload)
+    _require_upload(shard, command.bucket, key, command.upload)
     staged = lists.find_or_new(shard, command.staged, command.bucket, key)
     blocks.check_new(shard, command.blocks, at)
     classes.check(shard.tx, command.storage_class)
@@ -111,8 +111,8 @@ def share_part(shard: Shard, command: SharePart, at: At) -> Receipt:
     key = command.key.encode()
     shard.admit(command.bucket, key, command.bucket_epoch)
     check_metadata(size=command.size, etag=command.etag, headers=b"", checksum="")
-    _check_number(command.number)
-    upload = _require(shard, command.bucket, key, command.upload)
+    _check_part_number(command.number)
+    upload = _require_upload(shard, command.bucket, key, command.upload)
     staged = lists.find_or_new(shard, command.staged, command.bucket, key)
     if upload.sealing or not staged.new:
         raise InvalidArgument("meta.not_shareable", "extents are shared into a new list of an upload without a seal")
@@ -151,7 +151,7 @@ def _read_source_extents(shard: Shard, command: SharePart) -> list[extents.Exten
     return shared
 
 
-def _check_number(number: int) -> None:
+def _check_part_number(number: int) -> None:
     if not 1 <= number <= PARTS_MAX:
         raise InvalidArgument("objects.invalid_part_number", f"a part number is between 1 and {PARTS_MAX}")
 
@@ -239,7 +239,10 @@ def _find_retry_receipt(shard: Shard, command: CompleteUpload, old: objects.Pres
 def _select_parts(
     shard: Shard, upload: str, parts: Sequence[ChosenPart]
 ) -> tuple[list[tuple[int, int, int]], list[int]]:
-    """Returns (number, list, size) of each chosen part, and the lists of the others. Raises InvalidArgument."""
+    """Returns (number, list ID, size) of each chosen part, and the list IDs of the parts that were not chosen.
+
+    Raises InvalidArgument.
+    """
     if not 1 <= len(parts) <= PARTS_MAX:
         raise InvalidArgument("objects.invalid_part", f"an upload is completed with 1 to {PARTS_MAX} parts")
     present = {
@@ -274,6 +277,6 @@ def _select_parts(
 
 def abort_upload(shard: Shard, command: AbortUpload, at: At) -> Receipt:
     key = command.key.encode()
-    _require(shard, command.bucket, key, command.upload)
+    _require_upload(shard, command.bucket, key, command.upload)
     drain.discard_upload(shard, command.bucket, key, command.upload)
     return Receipt(index=at.index, stamp=at.stamp)

@@ -1,4 +1,4 @@
-"""The queries about replicated buckets. Each is addressed to a shard's group, whose version must have the tables."""
+"""The queries about replicated buckets. Each is sent to one shard, whose version must support replication."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from dwd.meta.core.shard.replication.rows import Backlog, Debt, Parcel, Share, S
 PARCEL_BLOCKS_MAX = 16
 KEY_PAGE_MAX = 64
 CLOSED = -1
-"""The offset of a part that takes no more blocks: an object holds it, or it is being collected."""
+"""The offset reported for a part that accepts no more blocks, because an object owns it or it is being deleted."""
 
 
 @frozen
@@ -36,7 +36,7 @@ class FeedAnswer:
     until: Stamp
     """The position up to which the page is complete."""
     sifted: int = 0
-    """The position up to which earlier rules may have left entries out."""
+    """The feed position up to which the region's former replication filters may have skipped entries."""
 
 
 @frozen
@@ -74,7 +74,7 @@ class DueDebts(ShardQuery[DebtsAnswer]):
 class EntriesAnswer:
     entries: tuple[SharedEntry, ...]
     horizon: int = 0
-    """For FindEntries, the position of the newest tombstone that the shard has collected of the bucket."""
+    """For FindEntries, the feed position of the bucket's newest garbage-collected tombstone."""
 
 
 @frozen
@@ -87,7 +87,10 @@ class FindEntries(ShardQuery[EntriesAnswer]):
 
 @frozen
 class FindRelatives(ShardQuery[EntriesAnswer]):
-    """Asks for living versions of a key: the null version, the oldest, two from `rank` on, and the newest."""
+    """Asks for a few of a key's versions that are not deleted.
+
+    They are the null version, the oldest version, the first two with an ID of at least `rank`, and the newest.
+    """
 
     bucket: str
     key: str
@@ -97,13 +100,13 @@ class FindRelatives(ShardQuery[EntriesAnswer]):
 @frozen
 class KeyStateAnswer:
     ready: bool
-    """The shard replicates the bucket under that identity, and each of its versions has an entry."""
+    """Whether the shard replicates the bucket with the query's `identity`, and every version has an entry."""
     floor: int = 0
     entries: tuple[SharedEntry, ...] = ()
     next_floor: int = 0
     """Where the next page begins; 0 on the last."""
     horizon: int = 0
-    """The position of the newest tombstone of the bucket that the shard has collected."""
+    """The feed position of the bucket's newest garbage-collected tombstone."""
 
 
 @frozen
@@ -123,7 +126,7 @@ class GetKeyState(ShardQuery[KeyStateAnswer]):
 @frozen
 class DeliveryAnswer:
     dot: int = 0
-    """`Register.client_dot`; 0 where the slot has no entry."""
+    """The timestamp and region of the client's write (`Register.client_dot`), or 0 if there is no entry."""
     reached: tuple[RegionId, ...] = ()
     refused: tuple[RegionId, ...] = ()
     left_out: tuple[RegionId, ...] = ()
@@ -161,14 +164,17 @@ class ArrivedAnswer:
 
 @frozen
 class GetArrived(ShardQuery[ArrivedAnswer]):
-    """Asks up to which byte a version from another region is staged without a gap."""
+    """Asks how many leading bytes of a version have arrived from another region, so that the transfer can resume."""
 
     bucket: str
     slot: Slot
     dot: Stamp
     list_sizes: tuple[int, ...]
     only_part: int | None = None
-    """If set, asks for the offset within this part instead, or CLOSED. Nodes support it from version 20 on."""
+    """If set, asks only for the bytes received of this part. The answer may be CLOSED.
+
+    Nodes support this field from version 20 on.
+    """
 
 
 @frozen
@@ -178,7 +184,7 @@ class BacklogsAnswer:
 
 @frozen
 class GetBacklogs(ShardQuery[BacklogsAnswer]):
-    """Asks what each region lacks of a bucket. Regions that lack nothing are left out."""
+    """Asks for each region's replication backlog of a bucket. Regions without a backlog are omitted."""
 
     bucket: str
     without_parked: bool = False
@@ -219,14 +225,14 @@ class Sighting:
     delivery: Delivery
     reason: str
     left_out: bool = False
-    """None of the region's replication rules matches it."""
+    """Whether the version matches none of the other region's replication rules."""
     dated: Stamp
     has_replacement: bool = False
-    """It closes a conflict record whose contents were kept."""
+    """Whether the entry closes a conflict record whose contents were kept in another write."""
 
     @property
     def rank(self) -> tuple[Stamp, Stamp]:
-        """The rank of its register."""
+        """The sort key that decides which of two writes wins, as in `Register.rank`."""
         return self.dated, self.dot
 
 
@@ -257,7 +263,7 @@ class SightingsAnswer:
 
 @frozen
 class SurveyLeaves(ShardQuery[SightingsAnswer]):
-    """Asks for a page of the entries in some leaves, by leaf, key and slot. Tombstones are among them."""
+    """Asks for a page of the entries in these Merkle leaves, including tombstones, by leaf, key and version."""
 
     bucket: str
     region: RegionId
@@ -276,7 +282,10 @@ class SurveyKey(ShardQuery[SightingsAnswer]):
 
 @frozen
 class SurveyFailures(ShardQuery[SightingsAnswer]):
-    """Asks for a page of failed retries, by key and slot: either the dead letters (`parked`) or the others."""
+    """Asks for a page of the failed deliveries to a region, by key and version.
+
+    With `parked` it lists only dead letters. Otherwise it lists only the other failures.
+    """
 
     bucket: str
     region: RegionId

@@ -91,12 +91,12 @@ def answer(reader: Reader, query: queries.SharedQuery) -> object:  # noqa: C901,
             return delivery(reader, query)
         case queries.GetParcel():
             entry = _find_entry(reader, query.bucket, query.slot)
-            parcel = None if entry is None else _load_parcel(reader, query.bucket, entry, query.offset)
+            parcel = None if entry is None else _load_entry_data(reader, query.bucket, entry, query.offset)
             return queries.ParcelAnswer(parcel=parcel)
         case queries.FeedPage():
             return _read_feed_page(reader, query)
         case queries.ListShares():
-            return _list_shares(reader, query)
+            return _list_replicated_buckets(reader, query)
         case queries.DueDebts():
             return _list_due_retries(reader, query)
         case queries.GetArrived():
@@ -111,16 +111,16 @@ def _find_entry(reader: Reader, bucket: str, slot: Slot) -> SharedEntry | None:
     return (drafts.as_entry if is_draft(slot.name) else entries.find)(reader, bucket, slot)
 
 
-def _list_shares(reader: Reader, query: queries.ListShares) -> queries.SharesAnswer:
+def _list_replicated_buckets(reader: Reader, query: queries.ListShares) -> queries.SharesAnswer:
     condition = "bucket = ?" if query.bucket else "bucket > ?"
     statement = f"{_SHARES} WHERE {condition} ORDER BY bucket LIMIT ?"
     rows = list(reader.rows(statement, (query.bucket or query.after, QUERY_PAGE_MAX)))
     return queries.SharesAnswer(
-        shares=tuple(_load_share(reader, row) for row in rows), more=len(rows) == QUERY_PAGE_MAX
+        shares=tuple(_load_bucket_state(reader, row) for row in rows), more=len(rows) == QUERY_PAGE_MAX
     )
 
 
-def _load_share(reader: Reader, row: Row) -> Share:
+def _load_bucket_state(reader: Reader, row: Row) -> Share:
     bucket, created, identity, own, head, adopting = row
     stable = feed.stable_tombstones(reader, bucket, 1)
     return Share(
@@ -158,7 +158,7 @@ def _read_feed_page(reader: Reader, query: queries.FeedPage) -> queries.FeedAnsw
             if filters.is_filtered_out(reader, query.bucket, rules, entry):
                 parcels.append(Parcel(entry=entry, left_out=True))
             else:
-                parcels.append(_load_parcel_if_inline(reader, query.bucket, entry))
+                parcels.append(_load_data_if_inline(reader, query.bucket, entry))
             weight += parcels[-1].size_bytes
         if count >= STEP_ROWS or weight > PAGE_BYTES_MAX:
             # Entries of two shards that were merged may share a position. Then the next page begins with both.
@@ -170,15 +170,15 @@ def _read_feed_page(reader: Reader, query: queries.FeedPage) -> queries.FeedAnsw
     return queries.FeedAnswer(parcels=tuple(parcels), until=until, sifted=sifted)
 
 
-def _load_parcel_if_inline(reader: Reader, bucket: str, entry: SharedEntry) -> Parcel:
+def _load_data_if_inline(reader: Reader, bucket: str, entry: SharedEntry) -> Parcel:
     if entry.source == HERE and entry.size <= INLINE_BYTES_MAX:
-        parcel = _load_parcel(reader, bucket, entry, 0)
+        parcel = _load_entry_data(reader, bucket, entry, 0)
         if not parcel.blocks:
             return parcel
     return Parcel(entry=entry)
 
 
-def _load_parcel(reader: Reader, bucket: str, entry: SharedEntry, offset: int) -> Parcel:
+def _load_entry_data(reader: Reader, bucket: str, entry: SharedEntry, offset: int) -> Parcel:
     if entry.register.deleted:
         return Parcel(entry=entry)
     slot, limit = entry.slot, queries.PARCEL_BLOCKS_MAX
@@ -253,7 +253,7 @@ def _sum_backlogs(reader: Reader, bucket: str, *, without_parked: bool) -> queri
 
 
 def key_state(reader: Reader, query: GetKeyState) -> KeyStateAnswer:
-    """Answers GetKeyState."""
+    """Returns a page of a key's replication entries, or reports that the bucket's replication is not ready."""
     if not query.identity or (share := reader.row(_READY, (query.bucket, query.identity))) is None:
         return KeyStateAnswer(ready=False)
     key = query.key.encode()
@@ -267,7 +267,7 @@ def key_state(reader: Reader, query: GetKeyState) -> KeyStateAnswer:
 
 
 def delivery(reader: Reader, query: GetDelivery) -> DeliveryAnswer:
-    """Answers GetDelivery."""
+    """Returns which regions have acknowledged a version, have refused it, or filter it out."""
     bucket, slot = query.bucket, query.slot
     entry = entries.find(reader, bucket, slot)
     if entry is None:

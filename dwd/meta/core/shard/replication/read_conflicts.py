@@ -62,7 +62,10 @@ def answer(reader: Reader, query: asked.ConflictQuery) -> object:
 
 
 def find(reader: Reader, bucket: str, slot: Slot) -> asked.ConflictRecord | None:
-    """Returns the record in a slot, unless it is closed or its bucket's replication state is being deleted."""
+    """Returns the conflict record that `slot` identifies.
+
+    Returns None if the conflict is not open, or if the bucket's replication state is being deleted.
+    """
     entry, own = entries.find(reader, bucket, slot), _read_own_region(reader, bucket)
     lost = read_objects.head(reader, HeadObject(bucket=bucket, key=slot.key, version=slot.name)).object
     if entry is None or lost is None or not own:

@@ -72,7 +72,10 @@ class Parcel:
     inline: bytes | None = field(default=None, repr=False)
     blocks: tuple[PlacedBlock, ...] = ()
     left_out: bool = False
-    """None of the region's rules matches it. It is offered without content, in case the region holds the key."""
+    """Whether the version matches none of the target region's replication rules.
+
+    The entry is still offered, without content, in case that region has an earlier version of the key.
+    """
 
     @property
     def size_bytes(self) -> int:
@@ -91,14 +94,17 @@ class Debt:
     due_unix_ms: int = 0
     reason: str = ""
     parked: bool = False
-    """The region refused it: it is a dead letter."""
+    """Whether the target region refused the entry, which makes it a dead letter."""
     forced: bool = False
-    """An operator forced its delivery, even though the region may have deleted it long ago."""
+    """Whether an operator forced the delivery, although the region may have deleted the version long ago."""
 
 
 @frozen
 class Feed:
-    """One region's progress in replicating a bucket. The times are those of the next retries, or None."""
+    """One region's progress in replicating a bucket.
+
+    The two times say when the next retry of a small and of a large version is due. None means that no retry is queued.
+    """
 
     region: RegionId
     cursor: Stamp
@@ -119,7 +125,7 @@ class Share:
     """This region's ID, or 0 while the bucket's replication state is being deleted."""
     head: Stamp
     adopting: bool
-    """Some objects from before it was replicated have no entries yet."""
+    """Whether some objects that predate the bucket's replication still lack replication entries."""
     collectable: Stamp
     """The position of the oldest tombstone that every region has acknowledged; 0 where there is none."""
     feeds: tuple[Feed, ...]
@@ -136,4 +142,4 @@ class Backlog:
     oldest: Stamp
     parked: int = 0
     newest: Stamp = Stamp(0)
-    """The time of the last such change; 0: not known."""
+    """The time of the newest change in the backlog, or 0 if it is unknown."""

@@ -1,4 +1,5 @@
-"""Updates the rows of a slot during a merge, which may insert a version anywhere among those of its key.
+"""Writes the rows of one object version (a slot) during a merge. The version may be older than other versions of its
+key.
 
 This module creates no entries. The invariants of `dwd.meta.core.shard.versions` hold again after `sync_current_row`.
 Conflict records are in the table `displaced`. They do not count as bucket usage, and clients cannot address them.
@@ -25,7 +26,7 @@ def find(reader: Reader, bucket: str, slot: Slot) -> versions.Version | None:
 
 
 def insert(shard: Shard, bucket: str, slot: Slot, content: Content, new: objects.NewObject, at: At) -> None:
-    """Puts a version into an empty slot of a bucket that keeps versions, or a conflict record."""
+    """Inserts a version into a versioned bucket, or inserts a conflict record. The version ID must be unused."""
     displaced = is_hidden_version(slot.name)
     inline_id, inline_bytes = (None, -1) if new.inline is None else (new.inline_id or at.index, len(new.inline))
     if new.inline is not None:

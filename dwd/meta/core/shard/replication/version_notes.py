@@ -26,7 +26,7 @@ _RETENTION = re.compile(r"[12] [1-9][0-9]{0,17}")
 
 
 def values_of(headers: bytes, lock: Lock) -> dict[str, str]:
-    """Converts headers and a lock to notes."""
+    """Converts a version's tags, ACL and lock to the name-value pairs (notes) that regions merge."""
     more = split_headers(headers).more
     values = {TAG + name: value for name, value in more.get("tags", {}).items()}
     if ACCESS in more:
@@ -64,7 +64,7 @@ def make_compliance_note(notes: Notes, now_unix_ms: int) -> str | None:
 
 
 def check_lock(lock: Lock) -> None:
-    """Raises InvalidArgument for a lock whose note other regions would refuse."""
+    """Raises InvalidArgument if the lock's retention has a mode or date that other regions would reject."""
     retention = (lock.mode.value, lock.until_unix_ms)
     if any(retention) and not _RETENTION.fullmatch(" ".join(map(str, retention))):
         raise InvalidArgument("geo.malformed", "the lock of a version cannot be read")

@@ -1,7 +1,8 @@
 """Tracks which keys a shard owns, and whether it still serves them.
 
-A child of a split begins as a copy of its parent, and *trims* the rows of its sibling afterwards. Until then every
-statement that goes over many keys has to leave those out: by `keys_of` where it goes by key, else by `own_rows_sql`.
+A child of a split begins as a copy of its parent, and then deletes (*trims*) the rows that belong to its sibling. Until
+the trim ends, every statement that scans many keys must exclude the sibling's rows. A scan in key order uses the range
+from `keys_of`. Any other scan adds the condition from `own_rows_sql`.
 """
 
 from __future__ import annotations
@@ -18,7 +19,10 @@ OWN = (
     "(+{bucket}, +{key}) >= (SELECT start_bucket, start_key FROM trimming)"
     " AND (+{bucket}, +{key}) < (SELECT end_bucket, end_key FROM trimming)"
 )
-"""Selects the shard's own rows while it trims. The plus signs stop SQLite from using it to choose an index."""
+"""The SQL condition that excludes the sibling's rows after a split.
+
+The plus signs stop SQLite from choosing an index based on this condition.
+"""
 INSIDE = "(+bucket, +key) >= (?, ?) AND (+bucket, +key) < (?, ?)"
 """Selects the rows within a range. Bind its parameters to `Bounds.as_columns()`."""
 
@@ -42,7 +46,7 @@ class Bounds(NamedTuple):
         return to_object_key(self.start), to_object_key(self.end)
 
     def as_columns(self) -> tuple[str | bytes, ...]:
-        """Returns the bucket and the key of the start, and those of the end."""
+        """Returns (start bucket, start key, end bucket, end key), for use as SQL parameters."""
         ends = [(bound, *bound.partition(b"\0")[::2]) for bound in (self.start, self.end)]
         return tuple(part for bound, bucket, key in ends for part in (LAST if bound == LAST else bucket.decode(), key))
 
@@ -72,7 +76,7 @@ def own_rows_sql(reader: Reader) -> LiteralString:
 
 
 def keys_of(reader: Reader, bucket: str) -> tuple[bytes, bytes]:
-    """Returns [first, end) such that the rows of the bucket with these keys are exactly the shard's own."""
+    """Returns the key range [first, end) that a scan of the bucket must stay within to see only this shard's rows."""
     return (read_trim_bounds(reader) or EVERYTHING).keys_of(bucket)
 
 
@@ -89,7 +93,7 @@ def require_trimmed(reader: Reader) -> None:
 
 
 def is_closed(reader: Reader) -> bool:
-    """Returns whether children have taken over, or are about to."""
+    """Returns whether the shard is closed, because a split or merge has replaced it or is about to."""
     return schema.is_supported(reader) and reader.row("SELECT 1 FROM closing") is not None
 
 

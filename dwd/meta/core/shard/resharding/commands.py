@@ -17,7 +17,9 @@ KEY_ELSEWHERE = "meta.key_elsewhere"
 class CloseShard:
     """Closes the shard permanently. It answers all later requests with WrongShard, and no row changes any more.
 
-    The first parent decides, and must have exactly these `voters`. The second parent gets no voters, and cannot refuse.
+    Closing the first parent shard commits the split or merge. That shard must have exactly these `voters`. The second
+    parent of a merge gets this command with empty `voters`, and cannot refuse it.
+
     Fails with Conflict meta.called_off, or Busy meta.voters_differ or meta.shard_trimming.
     """
 
@@ -51,7 +53,10 @@ class EndClaims:
 
 @frozen
 class ForgetNames:
-    """Deletes unused references to other shards' blocks. Their claims have ended, or another shard will end them."""
+    """Deletes this shard's unused references to blocks that other shards own.
+
+    The owners have already released these blocks (EndClaims), or another shard that uses the blocks will arrange that.
+    """
 
     names: tuple[BlockId, ...]
 
@@ -61,10 +66,11 @@ ReshardingCommand = CloseShard | CallOff | TrimShard | EndClaims | ForgetNames
 
 @frozen
 class ShardStanding:
-    """A shard's progress in a split or merge. `trimmed` counts the rows removed by a running trim.
+    """A shard's progress in a split or merge.
 
-    `configuration` is encoded. That of a closed shard is the one that its children begin with. `closed_for`
-    names the resharding that has closed it, and is 0 while it is open.
+    `configuration` is the encoded Raft membership. For a closed shard, it is the initial membership of the children.
+    `closed_for` is the ID of the split or merge that closed the shard, or 0 while it is open. `trimmed` counts the
+    sibling's rows deleted so far, while that cleanup is running.
     """
 
     configuration: bytes

@@ -1,11 +1,12 @@
 """Lets objects keep sharing blocks after a split has put their keys in different shards.
 
-The row of a block, and those of a bundle's members, stay with the key in the fragment headers. Only that shard repairs
-and collects it. Another shard counts its own references in a *foreign name*, and for all of those together the owner
-holds one reference, a *claim*. A name that only the history of a backup uses has none: the owner has that history too.
+A block belongs to the shard that owns the key recorded in its fragment headers. So do the members of a bundle. Only
+this owner repairs and garbage collects the block. Any other shard counts its references to the block in a row called a
+*foreign name*. The owner holds a single reference, called a *claim*, on behalf of all other shards. A block that only a
+backup's changelog references needs no claim, because the owner has that changelog too.
 
-Invariant: only a split makes a shard use a foreign name. So once no open shard uses it, none ever will, and the claim
-may end (`dwd.cluster.sharding.claims`).
+Invariant: only a split makes a shard use a foreign name. So once no open shard uses a foreign name, none ever will, and
+the claim may end (`dwd.cluster.sharding.claims`).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Merges the copies of two closed shards: `prepare` runs on both, then `merge_tables` on the left one.
+"""Merges copies of two closed shards. Call `prepare` on both, and then `merge_right_parent` on the left copy.
 
 Invariant: every replica must get the same result, so new numbers are always assigned in primary key order.
 """
@@ -61,7 +61,10 @@ FROM (SELECT * FROM main.answered UNION ALL SELECT * FROM other.answered) GROUP 
 
 
 def prepare(left: Tx, right: Tx, at: At) -> None:
-    """Finishes both parents' pending deletions, and leaves rows from a common ancestor only in the left one."""
+    """Finishes both parents' pending deletions, and removes duplicates from the right parent.
+
+    Duplicates are rows that both parents inherited from a common ancestor.
+    """
     left_shard, right_shard = Shard(left), Shard(right)
     for shard in (left_shard, right_shard):
         if shard.is_trimming():
@@ -69,7 +72,7 @@ def prepare(left: Tx, right: Tx, at: At) -> None:
         for (hold,) in list(shard.tx.rows("SELECT hold FROM holds ORDER BY hold")):
             while not has_version(left, INHERITED_VERSION) and holds.apply(shard, ReleaseHold(hold=hold), at).more:
                 continue
-        _drain(shard, at)
+        _finish_deletions(shard, at)
     if has_version(left, INHERITED_VERSION):
         # A split claims nothing for the history. Without a claim, giving up a manifest below would collect its blocks.
         for (name,) in list(left.rows("SELECT name FROM foreign_names WHERE refs > 0 ORDER BY name")):
@@ -79,7 +82,7 @@ def prepare(left: Tx, right: Tx, at: At) -> None:
         if left.changed():
             right.run("UPDATE manifests SET refs = 1 WHERE manifest = ?", (manifest,))
             drain.release_manifest(right_shard, manifest)
-    _drain(right_shard, at)
+    _finish_deletions(right_shard, at)
     garbage = [block for (block,) in right.rows("SELECT block FROM gc")]
     duplicates = tuple(block for block in garbage if left.row("SELECT 1 FROM gc WHERE block = ?", (block,)))
     blocks.ack_gc(right_shard, AckGc(blocks=duplicates), at)
@@ -88,9 +91,10 @@ def prepare(left: Tx, right: Tx, at: At) -> None:
 
 
 def merge_right_parent(tx: Tx, bounds: Bounds, cut: bytes, at: At) -> LogIndex:
-    """Merges in the right parent, which is attached as `other`. `at` follows the last entry of both.
+    """Copies the right parent, attached as `other`, into the left. `at` is later than both parents' last log entries.
 
-    Returns the child's first log index. Inline data uses log indexes as IDs, so renumbering it consumes some.
+    Returns the child's first log index. Inline data uses log indexes as IDs, so renumbering that data uses up some
+    indexes.
     """
     index = _renumber_inline(tx, at.index)
     merge_followers.merge_tables(
@@ -112,7 +116,7 @@ def merge_right_parent(tx: Tx, bounds: Bounds, cut: bytes, at: At) -> LogIndex:
     return index
 
 
-def _drain(shard: Shard, at: At) -> None:
+def _finish_deletions(shard: Shard, at: At) -> None:
     while drain.drain(shard, Drain(limit=drain.DRAIN_LIMIT_MAX), at).more:
         continue
 
@@ -131,11 +135,12 @@ def _renumber_inline(tx: Tx, after: LogIndex) -> LogIndex:
 
 
 def _take_back(shard: Shard, bounds: Bounds) -> None:
-    """Moves reference counts from foreign names back to the blocks that are now local.
+    """Turns cross-shard references (foreign names) into ordinary references, for blocks that are now local.
 
-    The foreign names remain with a count of 0, so that their claims get released.
+    The foreign name rows remain with a count of 0, so that the references held for them (claims) get released.
 
-    A name that only the history uses has no claim. It stays foreign if its owner has trimmed that history already.
+    A block that only the changelog references has no claim. Its reference stays foreign if the block's owner has
+    already trimmed that part of the changelog.
     """
     tx = shard.tx
     has_history = tx.row("SELECT 1 FROM history WHERE bucket IS NULL") is not None

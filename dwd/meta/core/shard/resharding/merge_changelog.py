@@ -1,8 +1,10 @@
-"""Merges the changelogs and backup holds of two shards into their child.
+"""Merges the changelogs of two shards, and the holds that retain them for backups, into the child shard.
 
-The left parent is `main`, the right one `other`. All rows that own data are kept, because each counts as a reference.
-A hold gets the sum of both parents' limits, because it gets both backlogs.
-Hazard: a hold continues from the later `since`. So no shard may trim it beyond what has been backed up of all shards.
+The left parent is `main`, the right one `other`. All rows that own data are kept, because each counts as a reference. A
+hold gets the sum of both parents' size limits, because it gets both backlogs.
+
+Hazard: a merged hold continues from the later `since` of its parents. So no shard may trim its changelog beyond the
+time up to which all shards have been backed up.
 """
 
 from __future__ import annotations

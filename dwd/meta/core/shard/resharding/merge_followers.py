@@ -1,7 +1,7 @@
-"""Carries the positions of other regions, webhooks and the federation config from two shards into their child.
+"""Merges two shards' replication cursors, webhook cursors and federation config state into the child shard.
 
-Each resumes from the parent in which it was furthest behind. So it may get something twice, and never misses anything.
-The left parent is `main`, the right one `other`; the rows of objects and entries are not joined yet.
+Each reader resumes from its earlier position in the two parents. So it may get a change twice, but never misses one.
+The left parent is `main`, the right one `other`. This step runs before the objects and replication entries are merged.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ FROM other.decisions WHERE bucket = ?1
 
 
 def merge_tables(tx: Tx, left: Bounds, right: Bounds, at: At) -> None:
-    """Writes the child's rows of TABLES into `main`. `at` is where the child begins."""
+    """Writes the child's rows of TABLES into `main`. `at` is the child's first log index and timestamp."""
     for (bucket,) in list(tx.rows("SELECT bucket FROM main.shares UNION SELECT bucket FROM other.shares")):
-        _merge_share(
+        _merge_bucket_replication(
             tx, bucket, [side for side, span in zip(_SIDES, (left, right), strict=True) if span.overlaps_bucket(bucket)]
         )
     for bucket, leaf, digest, versions in list(tx.rows("SELECT * FROM other.leaves")):
@@ -40,7 +40,7 @@ def merge_tables(tx: Tx, left: Bounds, right: Bounds, at: At) -> None:
     _merge_cursors(tx, at)
 
 
-def _merge_share(tx: Tx, bucket: str, holders: list[str]) -> None:
+def _merge_bucket_replication(tx: Tx, bucket: str, holders: list[str]) -> None:
     shares = _read_rows_by_side(
         tx, "created, identity, own, head, horizon, walk_key IS NULL FROM {}.shares WHERE bucket = ?", bucket
     )
@@ -77,7 +77,10 @@ def _merge_feed(tx: Tx, bucket: str, region: int, heads: dict[str, int]) -> None
 
 
 def _merge_bucket_configs(tx: Tx, right: Bounds) -> None:
-    """Takes the strong-bucket configs of the later revision, and their marks from each bucket's first shard."""
+    """Merges the configs of strong buckets. The parent with the later federation config revision wins.
+
+    A bucket's coordination flags (`PactMark`) come from the parent that owns the start of the bucket's key range.
+    """
     revisions = _read_rows_by_side(tx, "revision FROM {}.write_gate")
     later, earlier = _SIDES if revisions.get("main", (0,)) >= revisions.get("other", (0,)) else reversed(_SIDES)
     for (era,) in list(tx.rows("SELECT era FROM main.pacts UNION SELECT era FROM other.pacts")):
@@ -104,5 +107,5 @@ def _merge_cursors(tx: Tx, at: At) -> None:
 
 
 def _read_rows_by_side(tx: Tx, selected: LiteralString, *bindings: str | int) -> dict[str, Row]:
-    """Returns the row of each side that has one."""
+    """Runs a SELECT on both parents, and returns the rows found, keyed by "main" or "other"."""
     return {side: row for side in _SIDES if (row := tx.row(f"SELECT {selected.format(side)}", bindings))}

@@ -23,7 +23,7 @@ ON CONFLICT DO UPDATE SET events = events + excluded.events, bytes = bytes + exc
 
 
 def merge_tables(tx: Tx, cut: bytes, at: At) -> None:
-    """Writes the child's rows of TABLES into `main`. `at` is where the child begins."""
+    """Writes the child's rows of TABLES into `main`. `at` is the child's first log index and timestamp."""
     if not schema.exists(tx):
         return
     bucket = cut.partition(b"\0")[0].decode()

@@ -26,8 +26,9 @@ WHERE bucket = ?1
 _BY_BUCKET = {"shares": "own != 0", "feeds": "TRUE", "cursors": "TRUE"}
 """Per-bucket tables, each with the condition for deleting the rows of buckets outside the child's range.
 
-Both children keep the rows of the bucket that is split, and resume from them. A partly deleted share stays until its
-deletion ends, because its Merkle leaves no longer match the entries that the trim subtracts.
+Both children keep the rows of the bucket that is split, and resume from them. A bucket whose replication state is
+partly deleted keeps its `shares` row until that deletion ends. The reason is that its Merkle leaves no longer match the
+entries that the trim subtracts.
 """
 
 

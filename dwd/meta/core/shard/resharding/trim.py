@@ -1,7 +1,8 @@
 """Applies TrimShard, by which the child of a split deletes its sibling's rows in batches.
 
-The sibling still has the objects that are deleted here. So each local block that they reference is claimed for it
-first, and a trim collects no blocks. Object, byte and upload counts were corrected at the split, and do not change.
+The deleted objects still exist in the sibling, and may reference blocks that this shard owns. Each such block first
+gets a reference on the sibling's behalf (a claim), so a trim never frees a block. Object, byte and upload counts were
+corrected at the split, and do not change.
 
 Invariant: once a table is trimmed, no other command adds a row outside the bounds to it.
 """
@@ -51,7 +52,7 @@ class _Ends:
     remove: Remove = _do_nothing
 
     def step(self, shard: Shard, budget: int, at: At) -> tuple[int, bool]:
-        """Returns the rows touched, and whether some may be left."""
+        """Deletes about `budget` of the sibling's rows. Returns the rows touched, and whether more may remain."""
         work = 0
         for outside in ("< (SELECT start_bucket, start_key", ">= (SELECT end_bucket, end_key"):
             statement = (
@@ -80,7 +81,7 @@ class _Walk:
     """The first shard version that has the table."""
 
     def step(self, shard: Shard, budget: int, at: At) -> tuple[int, bool]:
-        """Returns the rows touched, and whether some may be left."""
+        """Trims the next batch of the table. Returns the number of rows touched, and whether more may remain."""
         if not has_version(shard.tx, self.since):
             return 0, False
         cursor = _CURSOR[: self.primary_key.count(",") + 1]
@@ -107,7 +108,7 @@ class _Walk:
 
 
 class _Claims:
-    """Waits for the drains that claim the blocks of large objects."""
+    """The trim stage that finishes the queued work of marking large objects' blocks as used by the sibling."""
 
     def step(self, shard: Shard, budget: int, at: At) -> tuple[int, bool]:
         if shard.tx.row("SELECT 1 FROM drains WHERE kind = ?", (drain.DrainKind.CLAIM,)) is None:
@@ -116,7 +117,7 @@ class _Claims:
 
 
 def trim(shard: Shard, command: TrimShard, at: At) -> Receipt:
-    """Carries out TrimShard. Raises InvalidArgument."""
+    """Deletes the next batch of the sibling's rows. Raises InvalidArgument if the limit is out of range."""
     if not 0 < command.limit <= drain.DRAIN_LIMIT_MAX:
         raise InvalidArgument("meta.limit", f"a limit of 1 to {drain.DRAIN_LIMIT_MAX} rows")
     if not shard.is_trimming():
@@ -157,9 +158,9 @@ def _trim_content(shard: Shard, row: Row, at: At) -> int:
 
 
 def _drop_reference(shard: Shard, name: BlockId, at: At) -> None:
-    """Drops a trimmed object's reference, and claims the block if it is local.
+    """Drops a trimmed object's reference to a block. A block that this shard owns is kept for the sibling.
 
-    Most blocks belong to the sibling and have no other reference here, so they leave no foreign name.
+    Most blocks belong to the sibling and have no other reference in this shard, so they need no cross-shard reference.
     """
     foreign_row = references.remove_sibling_row(shard, name)
     if foreign_row is None:
@@ -181,13 +182,13 @@ def _trim_leased_list(shard: Shard, row: Row, _at: At) -> int:
 
 
 def _trim_claim(shard: Shard, row: Row, at: At) -> int:
-    """Ends a claim from an earlier split if its block now belongs to the sibling."""
+    """Releases a reference held for other shards since an earlier split, if the sibling now owns the block."""
     references.convert_to_foreign(shard, row[0])
     return 0 if references.is_own(shard, row[0]) else references.end_claim(shard, row[0], at)
 
 
 def _trim_block(shard: Shard, row: Row, _at: At) -> int:
-    """Converts a remaining block of the sibling into foreign names, because it is still in use here."""
+    """Replaces the row of a sibling's block that this shard still uses with cross-shard references."""
     name = row[2]
     inside = [member for (member,) in shard.tx.rows("SELECT name FROM members WHERE bundle = ?", (name,))]
     for used_name in inside or [name]:

@@ -1,8 +1,8 @@
 """Carries out the commands of a restore.
 
 Invariants:
-* a version that others wrote, edited or deleted since the tracker opened stays as they left it;
-* a bucket that keeps versions loses none, so no lock is ever broken;
+* a version that anyone else wrote, edited or deleted since the restore began tracking changes is left alone;
+* a versioned bucket never loses a version, so no lock is ever broken;
 * a repair leaves id, time, ETag, headers and lock as they are;
 * rows change through the functions that other writes use, so regions and backups learn of them.
 """
@@ -53,23 +53,23 @@ def apply(shard: Shard, command: PlacingCommand, at: At) -> Receipt:
             shard.trackers.close((command.job,))
             return Receipt(index=at.index, stamp=at.stamp, more=shard.trackers.delete_closed_rows())
         case StageSaved():
-            _admit(shard, command.job, command.piece.bucket)
+            _check_can_restore(shard, command.job, command.piece.bucket)
             return inbound.stage(shard, command.piece, at)
         case PlaceVersions():
-            _admit(shard, command.job, command.bucket)
-            return _place_all(shard, command, at)
+            _check_can_restore(shard, command.job, command.bucket)
+            return _restore_versions(shard, command, at)
         case _:
             assert_never(command)
 
 
-def _admit(shard: Shard, job: int, bucket: str) -> None:
+def _check_can_restore(shard: Shard, job: int, bucket: str) -> None:
     if not trackers.read_start_index(shard.tx, job):
         raise Conflict(NO_TRACKER, "the restore has ended in this shard", hint="start it again")
     if bucket in shard.strong_buckets():
         raise strong_unsupported_error(bucket, "restoring into it")
 
 
-def _place_all(shard: Shard, command: PlaceVersions, at: At) -> Receipt:
+def _restore_versions(shard: Shard, command: PlaceVersions, at: At) -> Receipt:
     placements = command.placements
     if len(placements) > PLACEMENTS_MAX:
         raise InvalidArgument("restore.malformed", f"at most {PLACEMENTS_MAX} versions are placed at a time")
@@ -88,7 +88,7 @@ def _place_all(shard: Shard, command: PlaceVersions, at: At) -> Receipt:
             if due[number] and (
                 key not in changed or (not placement.over and _should_restore(shard, command, placement))
             ):
-                _place(shard, command, placement, -(at.index * PLACEMENTS_MAX + number), at)
+                _restore_version(shard, command, placement, -(at.index * PLACEMENTS_MAX + number), at)
                 changed.add(key)
                 count += 1
             elif placement.block is not None:
@@ -136,7 +136,7 @@ def _should_restore(shard: Shard, command: PlaceVersions, placement: VersionPlac
     return latest is not None and latest.stamp == placement.over
 
 
-def _place(shard: Shard, command: PlaceVersions, placement: VersionPlacement, inline_id: int, at: At) -> None:
+def _restore_version(shard: Shard, command: PlaceVersions, placement: VersionPlacement, inline_id: int, at: At) -> None:
     bucket, key, content = command.bucket, placement.slot.key.encode(), placement.content
     new = replace(
         inbound.attach_data(shard, _build_merge_command(command, placement), content, at), inline_id=inline_id
@@ -166,7 +166,7 @@ def _place(shard: Shard, command: PlaceVersions, placement: VersionPlacement, in
 
 
 def _build_merge_command(command: PlaceVersions, placement: VersionPlacement) -> MergeRemote:
-    """Describes the data for `inbound`, which receives it like data from another region."""
+    """Wraps a restored version in a MergeRemote, so that `inbound` can store its data like replicated data."""
     return MergeRemote(
         bucket=command.bucket,
         key=placement.slot.key,

@@ -16,12 +16,15 @@ from dwd.meta.core.shard.rows import PlacedBlock
 NO_TRACKER = "meta.no_vigil"
 REPAIR_VERSION = 19
 PLACEMENTS_MAX = 256
-"""Ids of inline bytes are computed from this, so it never changes."""
+"""The most versions that one command restores. It must never change, because inline data IDs derive from it."""
 
 
 @frozen
 class OpenVigil:
-    """Starts to track the versions that others change under a bucket's prefix, or in all buckets. Idempotent."""
+    """Starts tracking the versions that change during a restore, except through the restore itself. It is idempotent.
+
+    It covers the keys under `prefix` in `bucket`. An empty `bucket` means all buckets.
+    """
 
     job: JobId
     bucket: str
@@ -45,13 +48,13 @@ class StageSaved:
 
 @frozen
 class VersionPlacement:
-    """A version to restore into an empty slot. Its data is `inline`, one `block`, or was staged.
+    """A version to restore under an unused version ID. Its data is `inline`, one `block`, or was staged.
 
-    With `over`, it supersedes the key's latest version instead, if that still has this stamp. In a versioned bucket it
-    becomes a new version, so nothing is lost.
+    If `over` is set, the version instead supersedes the key's latest version, whose stamp must still equal `over`. A
+    versioned bucket then gets a new version, so nothing is lost.
 
-    With `repairs`, it replaces only the data of an otherwise identical version, so it breaks no lock. Daemons before
-    REPAIR_VERSION ignore this flag.
+    If `repairs` is set, only the data of an otherwise identical version is replaced, so no lock is broken. Daemons
+    before REPAIR_VERSION ignore this flag.
     """
 
     slot: Slot
@@ -92,11 +95,11 @@ class InspectedVersion:
     """The result of looking up one version."""
 
     touched: bool
-    """Others changed the version since the tracker opened. For LATEST: they changed any version of the key."""
+    """Whether anyone else changed the version during the restore. For LATEST, any version of the key counts."""
     content: Content | None = None
     name: int = 0
     earlier: bool = False
-    """It was there before the tracker opened."""
+    """Whether the version was last changed before the restore began tracking changes."""
     inline: bytes | None = field(default=None, repr=False)
     blocks: tuple[PlacedBlock, ...] = ()
     """The version's first few blocks."""
@@ -127,5 +130,8 @@ PlacingCommand = OpenVigil | CloseVigil | StageSaved | PlaceVersions
 
 
 def staging_dot(job: JobId, *, over: bool) -> Stamp:
-    """Returns a pseudo-dot that makes a job's staged list IDs unique. It is far below any real dot."""
+    """Returns a substitute for a write's ID (dot), from which a restore derives unique IDs for its block lists.
+
+    The value is far below the ID of any real write.
+    """
     return Stamp(job << 1 | over)

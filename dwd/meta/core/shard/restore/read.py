@@ -24,7 +24,10 @@ ROW_BYTES = 128
 
 
 def inspect(reader: Reader, query: InspectVersions) -> InspectionAnswer:
-    """Answers InspectVersions. Raises Unavailable if the shard's version has no change trackers yet."""
+    """Returns the current state of the versions that a restore will write.
+
+    Raises Unavailable if the shard's version has no change trackers yet.
+    """
     if not has_version(reader, trackers.VERSION):
         raise Unavailable("meta.version_needed", f"a restore needs version {trackers.VERSION} of a shard")
     since = trackers.read_start_index(reader, query.job)
@@ -43,7 +46,10 @@ def inspect(reader: Reader, query: InspectVersions) -> InspectionAnswer:
 
 
 def find_existing_version(reader: Reader, bucket: str, slot: Slot, modified: int) -> versions.Version | None:
-    """Returns the version in the slot, or else one of the key with that stamp: no two versions may share a stamp."""
+    """Returns the version that `slot` identifies, or else the key's version with the stamp `modified`.
+
+    Either would collide with a restored version, because no two versions of a key may share a stamp.
+    """
     key = slot.key.encode()
     version = versions.find(reader, bucket, key, slot.name)
     if version is not None or not modified:

@@ -16,7 +16,7 @@ from dwd.meta.core.tx import INTEGER_MAX, Reader, Row, Tx, has_table, has_versio
 VERSION = 13
 FORGOTTEN_AT_ONCE = 1_000
 DELETIONS_ONLY = 1 << 40
-"""Trackers above this number note only deletions, and outlive jobs. None is opened before version 19."""
+"""Trackers with an ID from this number on record only deletions, and outlive jobs. They need version 19."""
 _KEY = "job, bucket, key, name"
 
 
@@ -34,7 +34,10 @@ def upgrade(tx: Tx) -> None:
 
 
 class ChangeTrackers:
-    """The trackers of one shard. `placing` is the job whose own command is being carried out, or 0."""
+    """Tracks the versions that change in one shard while restores run.
+
+    `placing` is the restore job whose command is being applied, or 0. A job's own writes are not recorded for that job.
+    """
 
     def __init__(self, tx: Tx) -> None:
         self._tx = tx
@@ -83,7 +86,7 @@ def read_start_index(reader: Reader, job: int) -> int:
 
 
 def is_touched(reader: Reader, job: int, bucket: str, key: bytes, name: int) -> bool:
-    """Returns whether others changed the version since the tracker opened. LATEST stands for any version."""
+    """Returns whether anyone else changed the version during the job's restore. LATEST matches any version."""
     statement = "SELECT 1 FROM touches WHERE job = ? AND bucket = ? AND key = ? AND name BETWEEN ? AND ? LIMIT 1"
     names = (0, INTEGER_MAX) if name == LATEST else (name, name)
     return reader.row(statement, (job, bucket, key, *names)) is not None

@@ -26,7 +26,7 @@ from dwd.meta.core.tx import At
 
 _Unvoted = DeleteSeen | VersionCommand | ExpireVersions | DeleteVersions | CloseConflict
 _KEYS = {"votes": "key", "news": "region, key"}
-"""The tables that are swept, each with the rest of its primary key."""
+"""The tables to clear when a strong bucket's config ends, each with its primary key columns after `era`."""
 
 
 def apply(shard: Shard, command: commands.StrongCommand, at: At) -> Receipt:
@@ -45,16 +45,17 @@ def apply(shard: Shard, command: commands.StrongCommand, at: At) -> Receipt:
         case commands.MarkPact():
             bucket_configs.mark(shard.tx, command, at)
         case commands.SweepPacts():
-            _sweep(shard, at)
+            _delete_ended_config(shard, at)
         case _:
             assert_never(command)
     return Receipt(index=at.index, stamp=at.stamp)
 
 
 def admit(shard: Shard, command: ShardCommand) -> ShardCommand:
-    """Checks a command against the strong buckets, and returns it with its quota reduced by pending drafts.
+    """Checks that a command does not bypass Paxos for a strong bucket.
 
-    Raises for what would change an object of a strong bucket without a vote, and for a draft without its strong config.
+    Returns the command, with its quota reduced by the undecided writes (drafts). Raises if it would change a strong
+    bucket's object without a vote, or if its `era` does not match the bucket's config.
     """
     if isinstance(command, Draftable):
         if command.era != bucket_configs.config_epoch_of(shard, command.bucket):
@@ -71,7 +72,7 @@ def admit(shard: Shard, command: ShardCommand) -> ShardCommand:
     return command
 
 
-def _sweep(shard: Shard, at: At) -> None:
+def _delete_ended_config(shard: Shard, at: At) -> None:
     tx = shard.tx
     ended = tx.row("SELECT era, bucket FROM pacts WHERE era > 0 AND state IS NULL ORDER BY era LIMIT 1")
     if ended is None:

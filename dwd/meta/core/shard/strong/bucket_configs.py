@@ -1,4 +1,7 @@
-"""Stores a shard's strong-bucket configs. Its log orders them with writes and votes, even if a node lags."""
+"""Stores a shard's copy of the configs of strong (linearizable) buckets.
+
+Config changes go through the shard's Raft log. So they are ordered with writes and votes, even if a node lags.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +40,7 @@ def require(reader: Reader, bucket: str, era: int) -> Pact:
 
 
 def config_epoch_of(shard: Shard, bucket: str) -> int:
-    """Returns the epoch of the config that applies to this region's bucket of that name, or 0 if none does."""
+    """Returns the epoch of the bucket's strong-consistency config, or 0 if the local bucket is not strong."""
     row = shard.tx.row(_BINDING, (bucket,)) if bucket in shard.strong_buckets() else None
     return 0 if row is None else int(row[0])
 

@@ -192,7 +192,10 @@ class SiftNews(ShardQuery[NewsPage]):
 
 @frozen
 class PactChores:
-    """Some old drafts of each strong-bucket config, and whether SweepPacts has work."""
+    """The cleanup work for strong buckets.
+
+    `drafts` has a few long-undecided writes of each bucket. `sweep` says whether an ended config has rows to delete.
+    """
 
     drafts: tuple[OldDraft, ...]
     sweep: bool

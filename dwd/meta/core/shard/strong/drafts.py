@@ -50,7 +50,10 @@ def write(shard: Shard, bucket: str, key: str, new: objects.NewObject | None, at
 
 
 def remaining_quota(reader: Reader, bucket: str, key: str, room: Room) -> Room:
-    """Returns the quota left after reserving space for other keys' drafts, which cannot be refused once chosen."""
+    """Returns the quota that is left after reserving space for the undecided writes (drafts) of other keys.
+
+    The space is reserved because a write cannot be refused once Paxos has chosen it.
+    """
     largest: dict[bytes, int] = {}
     statement = "SELECT key, size, marker FROM drafts WHERE bucket = ? ORDER BY key, stamp DESC LIMIT ?"
     for draft_key, size, marker in reader.rows(statement, (bucket, COUNTED_MAX)):
@@ -66,7 +69,7 @@ def remaining_quota(reader: Reader, bucket: str, key: str, room: Room) -> Room:
 
 
 def receive(shard: Shard, command: MergeRemote, at: At) -> Receipt:
-    """Carries out MergeRemote for the draft of another region."""
+    """Stores an undecided write (draft) that another region sent, unless this region already has it."""
     bucket, slot, content = command.bucket, Slot(key=command.key, name=command.slot), command.content
     shard.check_key_writable(bucket, slot.key.encode(), command.bucket_epoch)
     if not bucket_configs.config_epoch_of(shard, bucket):

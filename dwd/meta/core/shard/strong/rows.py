@@ -16,7 +16,7 @@ class Fate(IntEnum):
     """The outcome of a draft, which is a write that awaited a Paxos decision."""
 
     WITHDRAWN = 0
-    """Its writer stopped responding."""
+    """The write was abandoned, because its writer stopped responding."""
     DONE_ON_NOTHING = 1
     DONE_ON_OBJECT = 2
     NOTHING_TO_MATCH = 3
@@ -35,7 +35,10 @@ class DraftVerdict:
 
 @frozen
 class Decree:
-    """A Paxos value: the state of one key. Every region gives the key's register this `dot` and `vector`."""
+    """A Paxos value: the state of one key.
+
+    Every region stores this write ID (`dot`) and version vector in the key's replication entry.
+    """
 
     dot: Stamp = NO_DOT
     vector: Vector = ()
@@ -90,7 +93,7 @@ class OldDraft:
 
 @frozen
 class NamedVote:
-    """A voter's row with its key."""
+    """An object key with the Paxos acceptor's state for that key."""
 
     key: str
     vote: KeyVote
@@ -104,7 +107,7 @@ class PactMark(IntEnum):
     VOUCHED = 1
     """A running node confirms that the region has kept its votes."""
     RECOUNT = 2
-    """Another voter may have forgotten the answers that proposers here are counting."""
+    """Another acceptor may have lost votes that this region's proposers are counting toward a majority."""
     FOUNDED = 3
     """This data region has the objects from before the bucket became strong."""
 

@@ -26,9 +26,10 @@ from dwd.meta.core.tx import At, Reader, Tx
 _FIND = "SELECT promised, accepted, chosen, shown, decree FROM votes WHERE era = ? AND key = ?"
 _ANNOUNCE = "INSERT OR REPLACE INTO news VALUES (?, ?, ?, ?)"
 _NUMBER_MAX = DRAFTED >> 2
-"""Dots and ballots stay below it, so that there is always a next one."""
+"""The upper bound on write IDs (dots) and ballots. It leaves room, so that a higher number always exists."""
 _AHEAD_MS_MAX = 15 * 60_000
-"""How far ahead of the clock a value may be, since it pushes all later dots of its bucket forward.
+"""How far a Paxos value's timestamps may be ahead of the clock. Such a value pushes forward the timestamps of all later
+writes to its bucket.
 
 The limit is generous, so that a region with a slow clock can still read.
 """
@@ -46,7 +47,7 @@ def cast(tx: Tx, command: CastVote, at: At) -> Receipt:
     pact = bucket_configs.require(tx, command.bucket, command.era)
     if command.draft and pact.state is PactState.CLOSING:
         raise strong_changing_error(command.bucket)
-    _check(command.ballot, command.decree or Decree(), at)
+    _validate_ballot(command.ballot, command.decree or Decree(), at)
     check_clock_skew(command.draft, at.stamp)
     before = find(tx, pact.era, command.key)
     after = compute_next_vote(before, command.ballot, command.decree)
@@ -60,9 +61,9 @@ def cast(tx: Tx, command: CastVote, at: At) -> Receipt:
 
 
 def apply_chosen_value(shard: Shard, command: EnactDecree, at: At) -> Receipt:
-    """Applies a chosen value. It is safe to treat it as accepted, regardless of any promise."""
+    """Applies a value that Paxos has chosen. A chosen value is safe to accept even after a higher promise."""
     pact, ballot = bucket_configs.require(shard.tx, command.bucket, command.era), command.ballot
-    _check(ballot, command.decree, at)
+    _validate_ballot(ballot, command.decree, at)
     vote = find(shard.tx, pact.era, command.key)
     if ballot > vote.accepted:
         vote = replace(vote, promised=max(vote.promised, ballot), accepted=ballot, decree=command.decree)
@@ -80,11 +81,12 @@ def apply_chosen_value(shard: Shard, command: EnactDecree, at: At) -> Receipt:
 def adopt(tx: Tx, command: AdoptVotes, at: At) -> None:
     """Merges another acceptor's votes into the local ones.
 
-    Ballots that this region has not applied are added to `news`, because other acceptors may have cleared theirs.
+    Each ballot that this region has not applied gets a notice in the table `news`. The other acceptors may already have
+    deleted their own notices of that ballot.
     """
     pact = bucket_configs.require(tx, command.bucket, command.era)
     for entry in command.votes:
-        _check(entry.vote.promised, entry.vote.decree, at)
+        _validate_ballot(entry.vote.promised, entry.vote.decree, at)
         if not 0 <= entry.vote.chosen <= entry.vote.accepted <= entry.vote.promised:
             raise InvalidArgument("geo.malformed", "the ballots of a vote are out of order")
     for entry in command.votes:
@@ -110,7 +112,7 @@ def delete_ballot_notices(tx: Tx, command: ClearNews) -> None:
 
 
 def find(reader: Reader, era: int, key: str) -> KeyVote:
-    """Returns the voter's row, which is empty for a key that nobody has voted on."""
+    """Returns the acceptor's state for a key. The state is empty if nobody has voted on the key."""
     row = reader.row(_FIND, (era, key.encode()))
     if row is None:
         return KeyVote()
@@ -129,7 +131,7 @@ def _store_vote(tx: Tx, era: int, key: str, vote: KeyVote) -> None:
     tx.run("INSERT OR REPLACE INTO votes VALUES (?, ?, ?, ?, ?, ?, ?)", row)
 
 
-def _check(ballot: int, decree: Decree, at: At) -> None:
+def _validate_ballot(ballot: int, decree: Decree, at: At) -> None:
     numbers = (ballot - 1, decree.dot, decree.draft, decree.floor, *decree.vector)
     if len(decree.verdicts) > VERDICTS_MAX or not all(0 <= number < _NUMBER_MAX for number in numbers):
         raise InvalidArgument("geo.malformed", "a ballot or its decree cannot be read")  # stored text
