@@ -1,6 +1,6 @@
-"""Replicates labels, retentions, holds and framework switches between regions.
+"""Replicates labels, retentions, holds and compliance framework settings between regions.
 
-Each bucket name has an account (a CRDT map), with one note (an entry) for each protection:
+Each bucket name has a protection account (a CRDT map), with one note (an entry) for each protection:
 
     label:DIGEST, retention:CLASS, hold:CLASS:NAME   a classification with that one entry
     exception:CLASS                                  the seconds of the cluster's retention that the bucket stays below
@@ -8,9 +8,12 @@ Each bucket name has an account (a CRDT map), with one note (an entry) for each 
 
 An edit removes only the notes that it has seen, and the longest of concurrent retentions wins.
 
-The account has the kind of a user, and a name that no user can have. So a region below version 19 passes it on, and
-its digest stays equal. Such a region uses the whole document in the bucket's own account. Here that document counts
-too, unless the note `itemised` beside it names an edit of the name's account that has arrived.
+A protection account is stored as a user account, under a name that no user can have. So a region below version 19 still
+forwards it, and all regions compute the same digest.
+
+Such an older region reads the whole classification document from the bucket's own account instead. Newer regions apply
+that document too, unless its individual notes have arrived. The note `itemised`, stored beside the document, identifies
+the edit of the protection account that carries those notes.
 """
 
 from __future__ import annotations

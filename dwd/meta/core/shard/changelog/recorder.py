@@ -1,4 +1,4 @@
-"""Writes the changelog: an image of each version that a command changed.
+"""Writes the changelog for backups. Each row is an image: a copy of the metadata of a version that a command changed.
 
 An image only points to its version's data. When the version is deleted, the changelog inherits the reference in a
 separate row, which is trimmed after all images that use it. So a put costs one small row, and copies no data.

@@ -108,5 +108,6 @@ def _read_cursor(reader: Reader, bucket: str, region: RegionId) -> Stamp | None:
 
 
 def _slowest(reader: Reader, bucket: str) -> int:
+    """Returns the feed cursor of the region that is furthest behind, or INTEGER_MAX if the bucket has no feeds."""
     cursors: list[int] = [row[0] for row in reader.rows("SELECT cursor FROM feeds WHERE bucket = ?", (bucket,))]
     return min(cursors, default=INTEGER_MAX)

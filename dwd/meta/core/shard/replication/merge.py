@@ -138,6 +138,7 @@ def _apply_edits(
 
 
 def _checked_content(shard: Shard, command: MergeRemote, found: versions.Version | None, at: At) -> Content:
+    """Validates the remote version's data, timestamp and quota, and returns its metadata."""
     content, key = command.content, command.key.encode()
     if content is None:
         raise inbound.make_content_needed_error()

@@ -83,5 +83,6 @@ def check(headers: bytes, notes: Notes) -> None:
 
 
 def _retentions(notes: Notes) -> list[tuple[int, LockMode]]:
+    """Parses the end time (Unix ms) and the mode of each retention in the notes."""
     pairs = (note.value.split() for note in notes.kept if note.name in _DATED)
     return [(int(until), LockMode(int(mode))) for mode, until in pairs]
