@@ -121,9 +121,7 @@ async def copy(
     alike = (checksum is None or reusable) and new_headers.storage_class == reader.info.headers.storage_class
     if alike and not (must_inspect or onto_itself) and _is_shareable(context, source, row, key, reader, encryption):
         admitted = await admit(context, access, key, new_headers, acl, encryption, deadline=deadline)
-        if shared := await _commit_shared_copy(
-            context, caller, row, key, source, reader, admitted, precondition, deadline=deadline
-        ):
+        if shared := await _share(context, caller, row, key, source, reader, admitted, precondition, deadline=deadline):
             return shared
     body = ReaderBody(reader, reusable) if reusable else with_checksum(context, ReaderBody(reader, None), kind)
     return await put(
@@ -293,7 +291,7 @@ def _is_shareable(
     )
 
 
-async def _commit_shared_copy(
+async def _share(
     context: Context,
     caller: Caller,
     row: BucketRow,
