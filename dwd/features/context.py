@@ -38,7 +38,7 @@ class FeatureContext(AdminContext):
     middleware: Middleware
     health: Health
     tasks: Tasks
-    """A task that fails here stops the node."""
+    """The node's background tasks. If one of them fails, the node stops."""
     stack: AsyncExitStack
     """Holds cleanup callbacks, which run after the listeners have closed."""
     drain_seconds: Callable[[], float]
@@ -68,9 +68,9 @@ def per_node(factory: Callable[[FeatureContext], T]) -> Callable[[FeatureContext
     """Makes a factory run once on each node, so that servicers, workers and jobs share its result."""
 
     @wraps(factory)
-    def shared(context: FeatureContext) -> T:
-        if shared not in context.components:
-            context.components[shared] = factory(context)
-        return cast("T", context.components[shared])
+    def get_or_build(context: FeatureContext) -> T:
+        if get_or_build not in context.components:
+            context.components[get_or_build] = factory(context)
+        return cast("T", context.components[get_or_build])
 
-    return shared
+    return get_or_build

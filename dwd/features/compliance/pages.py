@@ -69,12 +69,12 @@ async def _open_review(view: View, form: Arguments) -> Done:
     return Done(message=f"Review {review.id} is open.")
 
 
-async def _attest(view: View, form: Arguments) -> Done:
+async def _attest_access(view: View, form: Arguments) -> Done:
     await view.call("AccessReviews/AttestAccess", holders=[form["holder"]])
     return Done(message=f"Access for {form['holder']} is attested.")
 
 
-async def _expire(view: View, form: Arguments) -> Done:
+async def _expire_access(view: View, form: Arguments) -> Done:
     (entry,) = (await view.call("AccessReviews/ExpireAccess", holders=[form["holder"]])).entries
     return Done(message=f"Access for {entry.holder} is {entry.decision}.")
 
@@ -93,7 +93,7 @@ async def _add_note(view: View, form: Arguments) -> Done:
     return Done(message="The note was added to the timeline.")
 
 
-async def _close(view: View, form: Arguments) -> Done:
+async def _close_incident(view: View, form: Arguments) -> Done:
     incident = await view.call("Incidents/CloseIncident", id=view.arguments["incident"], cause=form["cause"])
     return Done(message=f"Incident {incident.id} is closed.")
 
@@ -131,13 +131,13 @@ PAGES = (
         template="access_review.html",
         query=("review", "skip"),
         parts=(Part(name="access", load=_load_access, seconds=None),),
-        actions={"open-review": _open_review, "attest": _attest, "expire": _expire},
+        actions={"open-review": _open_review, "attest": _attest_access, "expire": _expire_access},
     ),
     Page(
         path=f"{ROOT}/compliance/incidents/{{incident}}",
         title="Incident {incident}",
         template="incident.html",
         parts=(Part(name="incident", load=_load_incident, seconds=None),),
-        actions={"note": _add_note, "close": _close},
+        actions={"note": _add_note, "close": _close_incident},
     ),
 )

@@ -29,6 +29,7 @@ class MaskedNumbers(Kind[tuple[str, ...]]):
         return numbers
 
     def store(self, value: tuple[str, ...]) -> str:
+        """Returns the numbers as the comma-separated text that is stored for the setting."""
         return ",".join(value)
 
 

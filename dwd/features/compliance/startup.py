@@ -95,7 +95,7 @@ async def _find_missing_grant(context: FeatureContext, job: JobRow) -> str:
 
 
 def _count_violations(context: FeatureContext) -> Reading:
-    if not _knows_counts(context):
+    if not _should_report_counts(context):
         return []
     counts = compliance.worker.violations if (compliance := _get_if_loaded(context)) else {}
     return [
@@ -105,13 +105,13 @@ def _count_violations(context: FeatureContext) -> Reading:
 
 
 def _count_unreviewed(context: FeatureContext) -> Reading:
-    if not _knows_counts(context):
+    if not _should_report_counts(context):
         return []
     uses = compliance.access.emergencies.read_cached() if (compliance := _get_if_loaded(context)) else {}
     return sum(use.review is None for use in uses.values())
 
 
-def _knows_counts(context: FeatureContext) -> bool:
+def _should_report_counts(context: FeatureContext) -> bool:
     """Returns whether this node reports the counts. Only the leader does, and not while compliance is loading."""
     leads = context.meta.leads(CONTROL_GROUP) and context.meta.view.topology_or_none() is not None
     return leads and (_get_if_loaded(context) is not None or not is_in_use(context))

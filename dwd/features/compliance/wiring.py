@@ -63,7 +63,7 @@ def compliance_context(context: FeatureContext) -> ComplianceContext:
         repairs=settings_repairs(context),
         own_violations=partial(own_violations, key_ages(context), signature_v2=always_accepts_v2(context)),
     )
-    pin = partial(_fingerprint, certificate) if certificate else None
+    pin = partial(_read_fingerprint, certificate) if certificate else None
     canary = SelfTestClient(
         middleware=context.middleware,
         access=access,
@@ -98,7 +98,7 @@ async def s3_address(context: FeatureContext) -> str:
     return str(Address(host=loopback if listen.is_wildcard else listen.host, port=port))
 
 
-def _fingerprint(chain: Path) -> bytes:
+def _read_fingerprint(chain: Path) -> bytes:
     """Returns the SHA-256 of the first certificate. The self-test client pins it and ignores its names."""
     text = read_keys(chain).decode()
     begin = text.index(ssl.PEM_HEADER)

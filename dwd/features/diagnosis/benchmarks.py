@@ -45,9 +45,9 @@ def measure_sync(directory: Path, clock: Clock, *, samples: int = SAMPLES_MAX) -
     """Times small durable writes. Like the log's writes, they go to preallocated space. Raises OSError."""
     page = os.urandom(PAGE_BYTES)
     with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
-        _write(file.fileno(), page, 0)
+        _write_and_sync(file.fileno(), page, 0)
         return latency_figure(
-            normal.SYNC, str(directory), _time_calls(lambda _: _write(file.fileno(), page, 0), clock, samples)
+            normal.SYNC, str(directory), _time_calls(lambda _: _write_and_sync(file.fileno(), page, 0), clock, samples)
         )
 
 
@@ -62,7 +62,9 @@ def measure_disk(directory: Path, clock: Clock) -> list[Figure]:
     synced, piece = measure_sync(directory, clock), os.urandom(PIECE_BYTES)
     with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
         descriptor = file.fileno()
-        writes = _time_calls(lambda n: _write(descriptor, piece, n * PIECE_BYTES), clock, FILE_BYTES_MAX // PIECE_BYTES)
+        writes = _time_calls(
+            lambda n: _write_and_sync(descriptor, piece, n * PIECE_BYTES), clock, FILE_BYTES_MAX // PIECE_BYTES
+        )
         portable.drop_cache(descriptor, 0, 0)
         reads = _time_calls(lambda n: os.pread(descriptor, PIECE_BYTES, n * PIECE_BYTES), clock, len(writes))
     target = str(directory)
@@ -89,7 +91,7 @@ def measure_codec(clock: Clock) -> list[Figure]:
     ]
 
 
-def _write(descriptor: int, content: bytes, offset: int) -> None:
+def _write_and_sync(descriptor: int, content: bytes, offset: int) -> None:
     os.pwrite(descriptor, content, offset)
     os.fdatasync(descriptor)
 

@@ -1,4 +1,4 @@
-"""Stops drills, and cleans up after runners that died."""
+"""Stops drills, and cleans up the faults and directories left behind when a node died while running a drill."""
 
 from __future__ import annotations
 

@@ -62,7 +62,7 @@ class DrillRun:
         self.report = replace(self.report, proof=(*self.report.proof, check))
 
     def start_rto_clock(self) -> None:
-        """Declares the disaster, which starts the clock."""
+        """Marks the moment of the simulated disaster, from which the RTO is measured."""
         self._declared = self.dr.clock.monotonic()
 
     def elapsed(self) -> float:

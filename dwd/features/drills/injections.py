@@ -76,7 +76,7 @@ async def undo(dr: DrContext, job: JobId) -> bool:
         if (
             node is not None
             and node.standing is not NodeStanding.ACTIVE
-            and not any(_takes_out(row, node) for row in live)
+            and not any(_is_removing_node(row, node) for row in live)
         ):
             command = SetNodeStanding(node=injection.node, standing=NodeStanding.ACTIVE)
             await dr.meta.control(command, deadline=dr.deadline())
@@ -113,7 +113,7 @@ async def _ensure_failback(dr: DrContext, injection: Injection) -> bool:
     return False
 
 
-def _takes_out(row: JobRow, node: NodeRow) -> bool:
+def _is_removing_node(row: JobRow, node: NodeRow) -> bool:
     """Returns whether this job is draining, removing or replacing the node."""
     targets = [argument.value for argument in row.arguments if argument.name == "node"]
     leaving = row.kind in {"node.drain", "node.remove", "node.replace"} and row.state is not JobState.CANCELLING

@@ -136,7 +136,7 @@ class DrillKind:
             await drill.note(f"the drill started on node {drill.report.runner}")
             report = await self._run_and_evaluate(drill)
             await self._archive.save_draft(job, replace(report, ended_unix_ms=self._dr.clock.unix_ms()))
-        await self._conclude(job, "the drill was paused, or the node that ran it was lost")
+        await self._revert_and_save_report(job, "the drill was paused, or the node that ran it was lost")
 
     async def verify(self, job: RunningJob) -> None:
         report = await self._archive.get_report(job_name(job.id))
@@ -146,7 +146,7 @@ class DrillKind:
         job.conclude(f"{report.scenario} passed: " + ", ".join(f"{name} {figure}" for name, figure in report.figures()))
 
     async def cancelled(self, job: RunningJob) -> None:
-        await self._conclude(job, "an operator stopped the drill")
+        await self._revert_and_save_report(job, "an operator stopped the drill")
 
     async def _load_run(self, job: RunningJob) -> DrillRun:
         dr, topology = self._dr, self._dr.meta.view.topology()
@@ -200,7 +200,7 @@ class DrillKind:
                 async with asyncio.TaskGroup() as tasks:
                     guards = [
                         tasks.create_task(monitor)
-                        for monitor in (_send_heartbeats(drill.job, place), self._watch(drill.job))
+                        for monitor in (_send_heartbeats(drill.job, place), self._monitor_space_and_health(drill.job))
                     ]
                     await scenario.play(drill, ScratchCluster(place, server))
                     for guard in guards:
@@ -208,7 +208,7 @@ class DrillKind:
             except ExceptionGroup as group:
                 raise first_error(group) from group
 
-    async def _watch(self, job: RunningJob) -> None:
+    async def _monitor_space_and_health(self, job: RunningJob) -> None:
         forced = from_json(_Details, job.plan.details).forced
         latency = LatencyCheck(self._dr.meta, self._dr.clock, self._dr.clock.unix_ms())
         while True:
@@ -237,7 +237,7 @@ class DrillKind:
                 break
         return one_line("; ".join(problems))
 
-    async def _conclude(self, job: RunningJob, otherwise: str) -> None:
+    async def _revert_and_save_report(self, job: RunningJob, otherwise: str) -> None:
         """Reverts the faults and stores the report. `otherwise` is the reason to give if the drill was interrupted."""
         dr, report = self._dr, (await self._load_run(job)).report
         if await self._archive.find(report.scenario, job.id) is not None:
@@ -275,7 +275,7 @@ async def _send_heartbeats(job: RunningJob, place: ScratchDirectory) -> None:
 
 
 def _build_verify_result(job: RunningJob, report: Report) -> VerifyResult:
-    """Returns the verdict on the backup alone.
+    """Converts the report of a restore drill to a backup verification result, which ignores the drill's objectives.
 
     An RTO is measured only for a verified restore, and a missed objective does not mean that the backup is damaged.
     """

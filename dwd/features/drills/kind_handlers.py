@@ -23,7 +23,7 @@ from dwd.features.drills.watch import SCHEDULES
 _DEFAULT = "default"
 
 
-def _spell_argument(value: object) -> object:
+def _stringify_scalar(value: object) -> object:
     return json.dumps(value) if isinstance(value, int | float) else value
 
 
@@ -35,7 +35,7 @@ class DrillEntry(Entry):
     zone: str = "UTC"
     window_seconds: Seconds = 0
     arguments: dict[
-        str, Annotated[str, BeforeValidator(_spell_argument, json_schema_input_type=str | bool | float)]
+        str, Annotated[str, BeforeValidator(_stringify_scalar, json_schema_input_type=str | bool | float)]
     ] = Field(default_factory=dict)
     """The arguments of the job drill.run."""
 

@@ -1,4 +1,4 @@
-"""Finds who has which access, and takes a holder's access away."""
+"""Lists the access of operators, users, roles and tokens for access reviews, and revokes it."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ class Holders:
             for row in operators
             if row.standing is Standing.ENABLED and not 0 < row.expires_unix_ms <= now_ms
         ]
-        users = (row async for row in self._users() if not row.name.startswith(CANARY))
+        users = (row async for row in self._list_users() if not row.name.startswith(CANARY))
         entries += [_describe_user(row, self._meta.view) async for row in users if row.standing is Standing.ENABLED]
         view = self._meta.view
         roles = set(view.iam_names(Entity.ROLE)) - set(view.iam_names(Entity.ROLE, DISABLED))
@@ -122,7 +122,7 @@ class Holders:
         keys = (await self._meta.read(ListAccessKeys(user=user), deadline=self._deadline())).keys
         return [row.access_key for row in keys if row.standing is Standing.ENABLED]
 
-    async def _users(self) -> AsyncIterator[UserRow]:
+    async def _list_users(self) -> AsyncIterator[UserRow]:
         after, more = "", True
         while more:
             page = await self._meta.read(ListUsers(after=after), deadline=self._deadline())
@@ -187,7 +187,10 @@ def _describe_token(row: ApiTokenRow) -> Entry:
 
 
 def _list_grants(bucket: str, rules: BucketRules) -> Iterator[tuple[str, str]]:
-    """Yields holders with what the bucket allows them. Conditions and denials may narrow that."""
+    """Yields (holder, right) for each right that the bucket's ownership, ACL or policy grants.
+
+    Policy conditions and Deny statements are ignored, so the actual access may be narrower.
+    """
     yield f"user/{rules.owner}", f"owns {bucket}"
     for grant in rules.acl:
         right = f"{bucket}: {grant.permission.value} via ACL"

@@ -139,7 +139,10 @@ class Incidents:
         return violation(f"no recent update on open incident {first_few(silent)}", hint)
 
     async def self_test(self, _scope: Scope) -> str:
-        """Tries to close a test incident without a cause. The incident is never stored, as none can be removed."""
+        """Checks that closing an incident without a cause is rejected.
+
+        The test incident is never stored, because stored incidents cannot be removed.
+        """
         canary = Incident(
             id="i0", title="", severity="", owner="", began_unix_ms=0, opened_unix_ms=0, updated_unix_ms=0
         )

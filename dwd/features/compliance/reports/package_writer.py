@@ -91,6 +91,7 @@ class _Sink:
         """Does nothing, because `take` drains the buffer."""
 
     def take(self) -> bytes:
+        """Removes the next piece from the buffer, adds it to the digest and returns it."""
         piece = bytes(self.waiting[: 2 * PIECE_BYTES])
         del self.waiting[: len(piece)]
         self.digest.update(piece)

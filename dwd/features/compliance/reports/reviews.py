@@ -121,7 +121,8 @@ class Reviews:
         return review
 
     async def attest(self, holders: frozenset[str], *, note: str, by: str) -> tuple[Review, list[Entry]]:
-        """Attests `holders`, or all undecided holders if it is empty. Returns the review and their entries.
+        """Confirms that `holders` may keep their access. An empty set means all undecided holders. Returns the review
+        and the entries of these holders.
 
         Raises NotFound, Conflict, InvalidArgument.
         """
@@ -129,7 +130,9 @@ class Reviews:
         head = await self._find_open_head()
         pages = await self._read_pages(head)
         chosen = _select_undecided(_flatten_pages(pages), holders, Decision.ATTESTED)
-        pages = await self._decide(pages, {entry.holder: (Decision.ATTESTED, note) for entry in chosen}, by=by)
+        pages = await self._record_decisions(
+            pages, {entry.holder: (Decision.ATTESTED, note) for entry in chosen}, by=by
+        )
         return await self._settle(head, pages, {*holders, *(entry.holder for entry in chosen)})
 
     async def expire(self, holders: frozenset[str], *, note: str, by: str) -> tuple[Review, list[Entry]]:
@@ -145,12 +148,14 @@ class Reviews:
             if why := reason_to_spare(entry, staying):
                 hint = "attest the access, or resolve this first"
                 raise SafetyRefused("review.spared", f"cannot expire the access of {entry.holder}: {why}", hint=hint)
-        pages = await self._decide(pages, {selected.holder: (Decision.EXPIRING, note) for selected in chosen}, by=by)
+        pages = await self._record_decisions(
+            pages, {selected.holder: (Decision.EXPIRING, note) for selected in chosen}, by=by
+        )
         return await self._settle(head, pages, holders)
 
     async def cancel(self, *, by: str) -> Review:
         """Cancels the open review, so nothing more expires. It does not count as completed. Raises NotFound."""
-        return await self._end(await self._find_open_head(), Stage.CANCELLED, by=by)
+        return await self._end_review(await self._find_open_head(), Stage.CANCELLED, by=by)
 
     async def expire_overdue(self) -> None:
         """Expires all undecided access if the open review is overdue."""
@@ -159,9 +164,9 @@ class Reviews:
             return
         pages = await self._read_pages(head)
         decisions = decisions_when_due(_flatten_pages(pages), await self.holders.accounts())
-        await self._settle(head, await self._decide(pages, decisions, by=CLUSTER), ())
+        await self._settle(head, await self._record_decisions(pages, decisions, by=CLUSTER), ())
 
-    async def _decide(self, pages: _Pages, decisions: dict[str, tuple[Decision, str]], *, by: str) -> _Pages:
+    async def _record_decisions(self, pages: _Pages, decisions: dict[str, tuple[Decision, str]], *, by: str) -> _Pages:
         """Records the decisions and returns the updated pages."""
         now_ms, written = self._clock.unix_ms(), {}
         for name, page in pages.items():
@@ -170,7 +175,7 @@ class Reviews:
                 decision, note = decisions.get(entry.holder, (entry.decision, ""))
                 if decision is not entry.decision:
                     decided[entry.holder] = replace(entry, decision=decision, note=note, by=by, decided_unix_ms=now_ms)
-            written[name] = await self._rewrite(name, page, decided, while_in=UNDECIDED)
+            written[name] = await self._update_page(name, page, decided, while_in=UNDECIDED)
         return written
 
     async def _settle(self, head: Kept[_Head], pages: _Pages, shown: Collection[str]) -> tuple[Review, list[Entry]]:
@@ -179,13 +184,13 @@ class Reviews:
         for name, page in pages.items():
             expiring = (entry for entry in page.entries if entry.decision is Decision.EXPIRING)
             ended = {entry.holder: await self._revoke(head.value.review, entry, in_force) for entry in expiring}
-            await self._rewrite(name, page, ended, while_in={Decision.EXPIRING})
+            await self._update_page(name, page, ended, while_in={Decision.EXPIRING})
         # Reread the pages, because another caller may have decided the remaining entries meanwhile.
         entries, review = _flatten_pages(await self._read_pages(head)), head.value.review
         if not any(entry.decision in UNSETTLED for entry in entries):
             expired = sum(entry.decision is Decision.EXPIRED for entry in entries)
             remark = f": {expired} of {counted(len(entries), 'holder')} expired"
-            review = await self._end(head, Stage.FINISHED, remark=remark)
+            review = await self._end_review(head, Stage.FINISHED, remark=remark)
         return review, [entry for entry in entries if entry.holder in shown]
 
     async def _revoke(self, review: Review, entry: Entry, in_force: set[tuple[str, int]]) -> Entry:
@@ -209,7 +214,9 @@ class Reviews:
         )
         return replace(entry, decision=Decision.EXPIRED)
 
-    async def _rewrite(self, name: str, page: _Page, new: dict[str, Entry], *, while_in: Collection[Decision]) -> _Page:
+    async def _update_page(
+        self, name: str, page: _Page, new: dict[str, Entry], *, while_in: Collection[Decision]
+    ) -> _Page:
         """Replaces the entries whose decision is still in `while_in`, which preserves concurrent decisions."""
 
         def merge(current: _Page | None) -> _Page:
@@ -220,7 +227,7 @@ class Reviews:
 
         return await self._pages.update(name, merge) if new else page
 
-    async def _end(self, head: Kept[_Head], stage: Stage, *, by: str = "", remark: str = "") -> Review:
+    async def _end_review(self, head: Kept[_Head], stage: Stage, *, by: str = "", remark: str = "") -> Review:
         def mark_ended(current: _Head | None) -> _Head:
             current = current or head.value
             review = replace(current.review, stage=stage, ended_unix_ms=self._clock.unix_ms())

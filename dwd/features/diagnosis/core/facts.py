@@ -145,7 +145,10 @@ class Facts:
     buckets: tuple[Bucket, ...] = ()
     missed_goals: tuple[MissedGoal, ...] = ()
     absent_keys: Mapping[tuple[str, str], list[str]] = field(default_factory=dict)
-    """Condition keys that no request has, by the kind and name of the entity whose policy uses them."""
+    """The policy condition keys that no request ever carries.
+
+    The mapping's key is the kind and name of the entity whose policy uses them.
+    """
     jobs: tuple[Job, ...] = ()
     staged_layout_ms: int = 0
     """When the layout that awaits an operator was staged, or 0 if there is none."""

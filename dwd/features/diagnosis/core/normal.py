@@ -24,7 +24,10 @@ class Part(StrEnum):
 
 @frozen
 class Measure:
-    """A measured quantity. `bound` is the highest normal time or lowest normal rate; `advice` applies beyond it."""
+    """A measured quantity. `bound` is the highest normal time or the lowest normal rate.
+
+    `advice` is shown to the operator when a result is worse than `bound`.
+    """
 
     name: str
     unit: str

@@ -20,7 +20,11 @@ def canary_body(number: int, size: int = _CANARY_BYTES) -> bytes:
 
 
 def read_ring(slots: Sequence[bytes | None]) -> tuple[int, list[int]]:
-    """Returns the newest intact canary's number, or -1, and the slots that differ from the state after that write."""
+    """Checks the contents of the canary keys against the newest intact canary among them.
+
+    Returns that canary's number, or -1 if there is none, and the slots whose content is not what it should be after
+    that canary was written.
+    """
     claimed = ((int.from_bytes(body[:_NUMBER_BYTES]), body) for body in slots if body)
     newest = max((number for number, body in claimed if body == canary_body(number)), default=-1)
     due = {number % SLOTS: canary_body(number) for number in range(max(0, newest - SLOTS + 1), newest + 1)}

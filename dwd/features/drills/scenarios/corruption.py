@@ -36,7 +36,9 @@ class Corruption:
         victims = (await probes.write(bucket, OBJECTS))[:DAMAGED]
         await drill.note(f"a scratch node stores {OBJECTS} objects as rs-2-1 on 3 devices")
         drill.start_rto_clock()
-        flipped = await asyncio.to_thread(_flip, scratch.root, [probes.body(number)[_SAMPLE] for number in victims])
+        flipped = await asyncio.to_thread(
+            _corrupt_samples, scratch.root, [probes.body(number)[_SAMPLE] for number in victims]
+        )
         await drill.note(f"{flipped} bytes were corrupted in its volume files", then="a scrub")
         await scratch.dwctl("scrub", "start", "--full-speed", "--yes")
         detected = sum(device["scrub"]["last_found"] for device in (await scratch.dwctl("device", "list"))["devices"])
@@ -57,7 +59,7 @@ class Corruption:
         await drill.note("every page was verified and every object was read")
 
 
-def _flip(root: Path, samples: Iterable[bytes]) -> int:
+def _corrupt_samples(root: Path, samples: Iterable[bytes]) -> int:
     """Flips the first byte of each sample's first occurrence, and returns the number of flips."""
     left, flipped = set(samples), 0
     for volume in root.glob("n1/data/devices/*/volumes/*"):

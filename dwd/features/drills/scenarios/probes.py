@@ -1,4 +1,7 @@
-"""Objects of known content that a drill writes as a client. Their record stays in the runner's memory."""
+"""Writes and verifies test objects as an S3 client during a drill.
+
+The record of acknowledged writes stays in the memory of the node that runs the drill.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +51,10 @@ class Probes:
         return absent
 
     async def prove(self, bucket: RemoteBucket, claim: str) -> list[int]:
-        """Checks that every object is there, and returns those that are not."""
+        """Reads all test objects back, and records in the report, under `claim`, whether all exist.
+
+        Returns the numbers of the missing objects.
+        """
         lost, count = await self.find_missing(bucket), len(self.acknowledged)
         self._drill.check(claim, not lost, f"{count - len(lost)} of {count} objects read back, byte for byte")
         return lost

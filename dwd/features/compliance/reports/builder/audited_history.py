@@ -65,7 +65,7 @@ async def audited_history(context: FeatureContext, scope: Scope, period: Period)
         confirmation_query = replace(query, action="", since_ms=since_ms, until_ms=period.to_unix_ms + 2 * RETEST_MS)
         with suppress(TimeoutError, *_UNREADABLE):
             async with asyncio.timeout(SEARCH_SECONDS):
-                await _read(log, confirmation_query, scope, changes, (STATE_CONFIRMED, SELF_TEST))
+                await _read_events(log, confirmation_query, scope, changes, (STATE_CONFIRMED, SELF_TEST))
         corrected = await asyncio.to_thread(_find_corrections, scope, stored, changes, now_ms, complete=not caveat)
     spans = await store.spans(scope, from_ms=period.from_unix_ms, to_ms=period.to_unix_ms, corrections=corrected)
     if any(span.why == UNCONFIRMED for line in spans.values() for span in line):
@@ -74,18 +74,19 @@ async def audited_history(context: FeatureContext, scope: Scope, period: Period)
 
 
 async def _read_changes(log: FullLog, query: Query, scope: Scope, period: Period, into: _Changes) -> tuple[str, int]:
-    """Reads the changes since the start of the period, then the older ones.
+    """Adds the state changes in the audit log to `into`: first those since the period began, then older ones.
 
-    Returns a caveat if some are missing, and the time from which all were read.
+    Returns a caveat for the report, which is empty if no change is missing, and the time from which all changes were
+    read.
     """
     what = "The states"
     try:
         async with asyncio.timeout(SEARCH_SECONDS):
             head = await log.reader.head(fresh=True)
-            await _read(log, replace(query, since_ms=period.from_unix_ms), scope, into)
+            await _read_events(log, replace(query, since_ms=period.from_unix_ms), scope, into)
             what = "The states at the start of the period"
             if period.from_unix_ms:
-                await _read(log, replace(query, until_ms=period.from_unix_ms), scope, into)
+                await _read_events(log, replace(query, until_ms=period.from_unix_ms), scope, into)
             if await log.first() > 1:
                 return _format_caveat(what, "its oldest records are no longer kept"), 0
             async with aclosing(log.pages(1, min(1, head.last))) as pages:
@@ -103,7 +104,7 @@ def _format_caveat(what: str, why: str) -> str:
     return f"{what} were not fully compared with the audit log: {why}."
 
 
-async def _read(
+async def _read_events(
     log: FullLog, query: Query, scope: Scope, into: _Changes, actions: Collection[str] = (STATE_CHANGED,)
 ) -> None:
     cursor = 0

@@ -83,7 +83,10 @@ def _describe_scope(scope: Scope, enabled: Sequence[str]) -> str:
 
 
 async def _list_late_scopes(store: CheckStore, scope: Scope, period: Period) -> list[str]:
-    """Lists the scopes where the framework was enabled after the period began. Combined states would hide that."""
+    """Lists the scopes where the framework was enabled after the period began.
+
+    A report combines the states of all scopes, which would hide the late start.
+    """
     scopes = [status.scope for status in await store.statuses(f"{scope.framework}/")]
     since = {
         enabled_scope: await store.enabled_since(enabled_scope)

@@ -148,17 +148,17 @@ async def _collect_disposals(context: FeatureContext, period: Period, path: str)
 
 
 def _build_json_member(name: str, fetch: Callable[[], Awaitable[object]], *samples: Sample) -> Member:
-    async def content() -> AsyncGenerator[bytes, None]:
+    async def stream_content() -> AsyncGenerator[bytes, None]:
         yield (await asyncio.to_thread(json.dumps, await fetch(), default=_to_json_value, indent=1)).encode()
 
-    return Member(name=name, content=content, samples=samples)
+    return Member(name=name, content=stream_content, samples=samples)
 
 
 def _build_scan_member(context: FeatureContext, path: str, *samples: Sample) -> Member:
-    async def content() -> AsyncGenerator[bytes, None]:
+    async def stream_content() -> AsyncGenerator[bytes, None]:
         yield (await cluster_scans(context).evidence())[path.rpartition("/")[2]]
 
-    return Member(name=path, content=content, samples=samples)
+    return Member(name=path, content=stream_content, samples=samples)
 
 
 async def _return_value(value: object) -> object:

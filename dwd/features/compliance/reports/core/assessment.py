@@ -142,7 +142,10 @@ def status_at_end(spans: Sequence[StatePeriod]) -> Status:
 
 
 def status_of_control(checks: Sequence[Status]) -> Status:
-    """Returns the status: enforced since the last check became enforced, or violated since the first violation."""
+    """Returns the status of a control, which has the state of its worst check.
+
+    A control is enforced since its last check became enforced, or violated since the first violation began.
+    """
     if not checks:
         return YOURS
     state = max((status.state for status in checks), key=_RANK)
@@ -164,7 +167,8 @@ def period_result(spans: Sequence[StatePeriod], period: Period) -> PeriodResult:
 
 
 def exceptions_of(spans: Sequence[StatePeriod]) -> tuple[tuple[Lapse, ...], int]:
-    """Returns the exceptions to list, oldest first, and the number omitted. Violations have priority.
+    """Returns the periods in which a check was violated or not assessed, oldest first, and the number omitted. If there
+    are too many to list, violations have priority.
 
     Gaps are excluded, because a report lists them once for all checks.
     """

@@ -39,9 +39,10 @@ class Change:
 def corrections(
     check: CheckId, entries: Sequence[Entry], changes: Iterable[Change], *, now_ms: int, complete: bool
 ) -> list[Entry]:
-    """Returns a timeline for `periods_of` that covers the times in which the history and the log differ.
+    """Returns a timeline of the times in which a check's stored history differs from the audit log.
 
-    Unless the changes are `complete`, the time before the first one is not compared.
+    The result is input for `periods_of`. Unless `complete` is set, the time before the first logged change is not
+    compared.
     """
     stored = periods_of(check, [entries], 0, now_ms)
     logged = _sort_and_prune([Change(at_ms=0, after=_OFF), *changes] if complete else changes)
@@ -72,7 +73,10 @@ def _sort_and_prune(changes: Iterable[Change]) -> list[Change]:
 
 
 def _proves_violation(change: Change, following: Change, spans: Sequence[StatePeriod]) -> bool:
-    """Returns whether a violation lasted between the two events. A lost end-of-violation event does not count."""
+    """Returns whether the check was violated between two audit events.
+
+    A violation does not count if it only seems to continue because the event that ended it was lost.
+    """
     if change.after != State.VIOLATED or not spans:
         return False
     if following.before is None and following.after == State.VIOLATED and _to_logged_state(spans[-1]) != State.VIOLATED:

@@ -18,13 +18,13 @@ class Control:
     """The control's numbers in the catalog's alternative numbering."""
     group: str
     kind: str = ""
-    """HIPAA calls it a "standard", "required" or "addressable"."""
+    """The paragraph's category in HIPAA: "standard", "required" or "addressable"."""
     title: str
     text: str
     applies: str
     checks: tuple[CheckId, ...] = ()
     evidence: tuple[str, ...] = ()
-    """The names of its own evidence and of its checks' evidence."""
+    """The names of the kinds of evidence that support this control or any of its checks."""
     yours: str = ""
     """What the user must still do even when all checks are enforced."""
     offered: str = ""
@@ -60,7 +60,7 @@ class Evidence:
     command: str
     query: Mapping[str, str] = field(default_factory=dict)
     of_buckets: bool = False
-    """Whether a single bucket's report samples only that bucket's records."""
+    """Whether the evidence is specific to buckets. If so, a report on one bucket samples only its audit records."""
 
 
 @frozen

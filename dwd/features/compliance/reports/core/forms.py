@@ -105,8 +105,9 @@ def _render_summary(report: Report, form: _Form) -> Section:
 
 
 def _render_requirements(report: Report) -> Iterator[Section]:
-    """Yields the AoC's table of the twelve requirements. None is fully in place, because each has parts left to the
-    user.
+    """Yields the table of the twelve PCI-DSS requirements.
+
+    No requirement is reported as fully in place, because each has parts that are left to the user.
     """
     states = (State.ENFORCED, State.VIOLATED, State.NOT_APPLICABLE, State.NOT_ASSESSED)
     rows = []

@@ -138,7 +138,8 @@ class Report:
 
 
 def period_of(from_ms: int, to_ms: int, *, now_ms: int) -> Period:
-    """Returns the period that was asked for, cut off at the present. Zero stands for a default.
+    """Returns the requested period, cut off at the present. An end of 0 means now, and a start of 0 means DAYS_DEFAULT
+    days before the end.
 
     Raises InvalidArgument.
     """

@@ -75,7 +75,8 @@ class Review:
 def reason_to_spare(entry: Entry, staying: Iterable[Entry]) -> str:
     """Returns why the access must not expire, or "" if it may. `staying` lists the holders that keep their access.
 
-    An admin expires only if another admin of the same kind stays. Picking a survivor could keep the wrong admin.
+    An admin expires only if another admin of the same kind stays. Otherwise all of them are spared, because choosing
+    one automatically could keep the wrong admin.
     """
     if entry.holder == EVERYONE:
         return "it can only be removed by changing the bucket policy or ACL"

@@ -12,7 +12,7 @@ from dwd.features.diagnosis.core.facts import Facts, Source
 from dwd.features.diagnosis.core.machine import FULL_CRITICAL, Disk
 
 SYNC_SECONDS_MAX = 0.05
-"""Even a spinning disk without a cache syncs in half of this."""
+"""The highest healthy sync latency. Even a spinning disk without a cache syncs in half this time."""
 FULL_WARNING = 0.85
 """With the default reserve, a device that is this full accepts no more writes."""
 VOLATILE = frozenset({"tmpfs", "ramfs"})
