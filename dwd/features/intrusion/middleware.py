@@ -20,7 +20,7 @@ UNKNOWN_KEY = "s3.invalid_access_key"
 GUESSES = frozenset(
     {UNKNOWN_KEY, "s3.signature_does_not_match", "rest.unknown_token", "console.wrong_key", "sql.wrong_password"}
 )
-"""Clock skew, an expired link or an expired token does not count as a guess."""
+"""The error codes that count as guessing a secret. Clock skew and expired links or tokens do not count."""
 _SETS_ACL = ("ClusterFile/SetBucketSetting", "acl")
 REGRANTS = frozenset({"PutBucketPolicy", "DeleteBucketPolicy", "PutBucketAcl", "BucketConfiguration/SetBucketPolicy"})
 
@@ -110,7 +110,11 @@ class IntrusionMiddleware:
             use.listed = True
 
     def _count_failure(self, request: Request) -> None:
-        """Counts a failed sign-in. It trusts the API's error, because a key too new for this node is not a guess."""
+        """Counts a failed sign-in.
+
+        The API's error code decides whether it was a guess, because a key that this node has not yet learned of is not
+        a guess.
+        """
         if request.code in GUESSES and (address := cidrs_of(request.address)[0]):
             exists = request.code != UNKNOWN_KEY and self._directory.credential(request.credential) is not None
             self.activity.record_failure(address, request.credential, exists=exists)

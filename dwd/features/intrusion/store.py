@@ -66,6 +66,7 @@ class IntrusionStore:
         return with_sql if Detector.SQL_INJECTION in allowance.detectors else plain
 
     def familiar(self, who: str) -> KnownNetworks:
+        """Returns the networks from which the account is known to sign in."""
         return next((_decode_networks(row.body) for row in self._view.records(f"{FAMILIAR}{who}/")), KnownNetworks())
 
     def credential(self, claimed: str) -> Credential | None:

@@ -58,7 +58,10 @@ class Leaders(Protocol):
 
 
 class IntrusionWorker:
-    """The worker "security.monitor". `leader` returns the control leader or 0. Call `follow` on control changes."""
+    """The worker that reports this node's activity and, on the control group leader, analyzes all reports.
+
+    `leader` returns the control group leader, or 0. Call `follow` whenever the control state changes.
+    """
 
     name = "security.monitor"
     idle_seconds = 1.0
@@ -102,7 +105,7 @@ class IntrusionWorker:
         if self._unsent is not None:
             await self._send(self._unsent)
         if self._inbox:
-            await self._decide()
+            await self._analyze_inbox()
         return Progress.IDLE
 
     def receive(self, report: Report) -> None:
@@ -156,7 +159,7 @@ class IntrusionWorker:
         except (OutcomeUnknown, VersionRefused):
             return
 
-    async def _decide(self) -> None:
+    async def _analyze_inbox(self) -> None:
         reports, self._inbox = self._inbox, []
         analyzer = self._analyzer = self._analyzer or Analyzer()
         round_ = Round(

@@ -79,7 +79,7 @@ class Archive:
         self, path: Path, *, on_evicted: Callable[[int], None], vfs: str = "", bytes_max: int = BYTES_MAX
     ) -> None:
         self.saved_until = 0
-        """The time up to which this process's completed stretches have been saved to the file."""
+        """The time up to which this process has saved its completed chunks to the file."""
         self.used_bytes = 0
         self.is_folding = False
         """True while downsampling has a backlog."""
@@ -112,7 +112,10 @@ class Archive:
         self._recovered = True
 
     def keep(self, stretches: Iterable[Stretch]) -> None:
-        """Saves the chunks of the closed stretches that are not yet saved, and deletes their journal samples."""
+        """Saves the chunks of each stretch (a completed time range) that is not yet saved.
+
+        The samples of these stretches are then deleted from the journal.
+        """
         self.recover()
         with self._connect() as db:
             for stretch in stretches:
@@ -132,8 +135,8 @@ class Archive:
             with _transaction(db):
                 db.executemany("INSERT INTO journal VALUES (?, ?)", rows)
                 db.execute("REPLACE INTO timeline VALUES (1, ?, ?)", (at, ahead))
-            if self._fold(db, at):
-                _expire(db)
+            if self._downsample_due(db, at):
+                _delete_expired(db)
 
     def drop_after(self, at: int) -> None:
         """Deletes the data after `at`, which was recorded while the clock was ahead."""
@@ -182,21 +185,21 @@ class Archive:
             db.execute("DELETE FROM journal WHERE at < ?", (stretch.end,))
             db.executemany(_INSERT, rows)
 
-    def _fold(self, db: apsw.Connection, now: int) -> bool:
+    def _downsample_due(self, db: apsw.Connection, now: int) -> bool:
         """Downsamples some chunks whose stretch has ended. Returns whether it is time to expire chunks."""
         left = FOLDS_A_ROUND
         for finer, coarser in pairwise(RESOLUTIONS):
             due: list[Any] = db.execute(
                 _DUE, (coarser.stretch, finer.step, now - now % coarser.stretch, left)
             ).fetchall()
-            self._fold_chunks(db, due, finer, coarser)
+            self._downsample_chunks(db, due, finer, coarser)
             left -= len(due)
             self.is_folding = not left
             if self.is_folding:
                 return False
         return left < FOLDS_A_ROUND or now % FINEST.stretch == 0
 
-    def _fold_chunks(
+    def _downsample_chunks(
         self, db: apsw.Connection, due: list[tuple[int, str]], finer: Resolution, coarser: Resolution
     ) -> None:
         """Downsamples several metrics in each transaction, because small chunks share pages."""
@@ -307,7 +310,7 @@ def _read_chunks(db: apsw.Connection, rows: Iterable[int]) -> Iterator[Chunk]:
             db.execute("DELETE FROM chunks WHERE rowid = ?", (row,))
 
 
-def _expire(db: apsw.Connection) -> None:
+def _delete_expired(db: apsw.Connection) -> None:
     for resolution in RESOLUTIONS:
         first_kept = db.execute(
             "SELECT DISTINCT start - start % ? AS stretch FROM chunks WHERE step = ? ORDER BY stretch DESC"

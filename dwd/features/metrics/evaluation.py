@@ -42,7 +42,11 @@ Partial = dict[Labels, Parts]
 """For each group, columns with one number for each point of the span."""
 Fold = Callable[[float, float], float]
 _Range = tuple[int, int, int, float, float]
-"""A point, the slot range that overlaps its window, and the fractions of the first and last slot outside it."""
+"""Describes which slots of a chunk overlap the window of one result point.
+
+The fields are the point's index, the first slot, the slot after the last, and the fractions of the first and last slots
+that lie outside the window.
+"""
 
 
 @dataclass(slots=True)
@@ -74,13 +78,13 @@ class Evaluation:
         ranges = list(self._find_ranges(chunk, min(until, chunk.end)))
         if not ranges:
             return
-        ends = list(self._find_ends(chunk, min(until, chunk.end), ranges)) if self._sums_nodes() else None
+        ends = list(self._find_ends(chunk, min(until, chunk.end), ranges)) if self._is_sum_across_nodes() else None
         for labels, parts in list(chunk.series.items()):
             if labels in self._read or self._matches(labels):
                 if ends is None:
-                    self._take_series(labels, parts, ranges, chunk.step)
+                    self._accumulate_series(labels, parts, ranges, chunk.step)
                 elif MEAN in parts:
-                    self._take_ends(labels, parts, ends)
+                    self._read_window_ends(labels, parts, ends)
             if self._should_yield(len(ranges) * len(parts)):
                 yield
 
@@ -113,7 +117,7 @@ class Evaluation:
                 low, high = math.floor(first), math.ceil(last)
                 yield point, low, high, first - low, high - last
 
-    def _sums_nodes(self) -> bool:
+    def _is_sum_across_nodes(self) -> bool:
         """Returns whether the query sums gauge values across nodes.
 
         Such a sum reads all series at one moment. Their last values would double count anything that moved between
@@ -129,18 +133,18 @@ class Evaluation:
             if chunk.start < moment <= until:
                 yield point, math.ceil((moment - chunk.start) / chunk.step) - 1
 
-    def _take_ends(self, labels: Labels, parts: Parts, ends: list[tuple[int, int]]) -> None:
+    def _read_window_ends(self, labels: Labels, parts: Parts, ends: list[tuple[int, int]]) -> None:
         into = self._ensure_column(labels, MEAN)
         for point, slot in ends:
             if not math.isnan(value := last_value(parts, slot)):
                 into[point] = value
 
-    def _take_series(self, labels: Labels, parts: Parts, ranges: list[_Range], step: int) -> None:
+    def _accumulate_series(self, labels: Labels, parts: Parts, ranges: list[_Range], step: int) -> None:
         read = self.query.read
         if MEAN not in parts:
             for part, column in parts.items():
                 if _is_wanted(read, part, parts):
-                    _add_gains(self._ensure_column(labels, part), column, ranges)
+                    _add_increases(self._ensure_column(labels, part), column, ranges)
         elif read is Read.VALUE:
             _fold(
                 self._ensure_column(labels, MEAN), parts[MEAN], ranges, operator.itemgetter(-1), lambda _, later: later
@@ -233,7 +237,7 @@ def _fold(
             into[point] = value if math.isnan(before) else fold(before, value)
 
 
-def _add_gains(into: Column, column: Column, ranges: list[_Range]) -> None:
+def _add_increases(into: Column, column: Column, ranges: list[_Range]) -> None:
     for point, low, high, first_outside, last_outside in ranges:
         if values := without_gaps(column[low:high]):
             gained = sum(values)

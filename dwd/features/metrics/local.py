@@ -110,7 +110,7 @@ class LocalHistory:
         self._ranges = asyncio.Semaphore(RANGES_AT_ONCE)
         self._drop_after: int | None = None
         self._unwritten: list[tuple[int, dict[str, Sample]]] = []
-        """The samples of the open stretch that the journal lacks."""
+        """The samples of the current ten-minute range that have not been written to the journal yet."""
 
     @property
     def disk_error(self) -> str:
@@ -131,7 +131,7 @@ class LocalHistory:
         await self._record(last=False, is_quiet=is_quiet)
 
     async def end(self) -> None:
-        """Records the slot that has begun, so that a stop loses nothing."""
+        """Records the current, incomplete time slot, so that stopping the node loses no data."""
         await self._record(last=True)
 
     async def evaluate_partials(
@@ -176,7 +176,7 @@ class LocalHistory:
         if old and saved_until is None:
             evaluations = create_evaluations()
         since = [(saved_until or 0) if number in old else 0 for number in range(len(queries))]
-        return await self._turns(self._finish(evaluations, since))
+        return await self._turns(self._build_partials(evaluations, since))
 
     async def _record(self, *, last: bool, is_quiet: bool = False) -> None:
         samples = await self._turns(self.sampler.take())
@@ -262,20 +262,20 @@ class LocalHistory:
                 window = first_end - since
                 resolution = resolution_for(min(window, span.step) if span.points > 1 else window / SLOTS_A_WINDOW)
                 for chunk, counts_until in self._archive.chunks(evaluation.query.metric, resolution, since, until):
-                    self._require_time(deadline)
+                    self._check_deadline(deadline)
                     for _ in evaluation.add_chunk(chunk, counts_until):
-                        self._require_time(deadline)
+                        self._check_deadline(deadline)
         except StorageFailed:
             return None
         return self._archive.saved_until
 
-    def _require_time(self, deadline: float) -> None:
+    def _check_deadline(self, deadline: float) -> None:
         if self._clock.monotonic() > deadline:
             raise DeadlineExceeded(
                 "metrics.slow", "the query took too long", hint="query less data, or use a longer step"
             )
 
-    def _finish(self, evaluations: list[Evaluation], since: list[int]) -> Work[list[Partial]]:
+    def _build_partials(self, evaluations: list[Evaluation], since: list[int]) -> Work[list[Partial]]:
         partials, values, effort = [], 0, 0
         for evaluation, start in zip(evaluations, since, strict=True):
             for chunk in self._recent.chunks(evaluation.query.metric, start):

@@ -24,9 +24,9 @@ _OVER_WINDOW = {
 
 
 def promql(query: Query, *, where: Sequence[Matcher] = (), by: Sequence[str] = (), window: str = "") -> str:
-    """Returns the expression. Raises NotFound for an unknown metric.
+    """Translates the query to a PromQL expression. Raises NotFound for an unknown metric.
 
-    `where` and `by` add to those of the query. `window` stands in where the query has none.
+    `where` and `by` add to the query's matchers and grouping labels. `window` is used if the query has no window.
     """
     instrument = find_metric(query.metric)
     name, labels = prometheus_name(instrument), (*by, *query.by)

@@ -16,7 +16,7 @@ from dwd.runtime.observability import metrics
 from dwd.runtime.observability.query import Labels
 
 CLOSED_STRETCHES = 3
-"""The number of closed stretches kept in memory besides the open one, which is half an hour."""
+"""The number of completed ten-minute ranges kept in memory, in addition to the current range."""
 SERIES_MAX = 10_000
 SERIES_A_PIECE = 500
 
@@ -34,7 +34,10 @@ class Sampler:
         self._shapes: dict[str, dict[metrics.Key, metrics.Distribution]] = {}
 
     def take(self) -> Work[dict[str, Sample]]:
-        """Returns a sample of each metric. Beyond SERIES_MAX series, the metrics that have the most lose some."""
+        """Returns a sample of each metric.
+
+        If there are more than SERIES_MAX series in total, series are dropped from the metrics that have the most.
+        """
         samples, effort = {}, 0
         for instrument in self._instruments():
             if sample := self._sample(instrument):
@@ -158,7 +161,10 @@ class Recent:
         self.end = at + FINEST.step
 
     def newest(self) -> dict[str, Sample]:
-        """Returns the samples that were put last. Those that repeat are shared, so keeping many costs little."""
+        """Returns the newest sample of each metric.
+
+        An unchanged sample is the same object as before, so keeping many results costs little memory.
+        """
         return {metric: sample for metric, (sample, _) in self._last.items()}
 
     def flush(self) -> Work[None]:

@@ -65,7 +65,10 @@ def resolution_for(step_seconds: float) -> Resolution:
 
 
 def downsample(chunks: Iterable[Chunk], resolution: Resolution, start: int) -> Chunk:
-    """Makes the chunk of a stretch from the finer chunks in it. Increases are summed; gauges keep min, mean and max."""
+    """Combines finer chunks into one chunk of `resolution` that begins at `start`.
+
+    Increases are summed. Gauges keep their minimum, mean and maximum.
+    """
     coarse = Chunk(start=start, step=resolution.step, slots=resolution.stretch // resolution.step)
     for chunk in chunks:
         slices = _map_slots(chunk, coarse)
@@ -118,7 +121,10 @@ def _mark_ends(into: Column, parts: Parts, slices: list[tuple[int, slice]]) -> N
 
 
 def _finish(parts: Parts) -> None:
-    """Turns the sums of a gauge into means. Noisy fractions keep seven digits, which halves their size on disk."""
+    """Turns the sums of a downsampled gauge into means.
+
+    Varying means and histogram sums are rounded to about seven digits, which halves their size on disk.
+    """
     if SUM in parts:
         parts[SUM] = _round_to_float32(parts[SUM])
     if MEAN not in parts:

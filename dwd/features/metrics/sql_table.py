@@ -28,7 +28,7 @@ POINTS_A_CALL = 360
 CALL_SECONDS = 8.0
 _METRIC_COLUMNS = frozenset({"name", "kind"})
 _SERIES_COLUMNS = _METRIC_COLUMNS | {"node", "labels"}
-"""A query that wants only the distinct values of these gets one row for each series."""
+"""The columns that identify a series. A SELECT DISTINCT of only these columns gets one row for each series."""
 _READS: Mapping[str, Mapping[str, tuple[Read, float]]] = {
     "counter": {"value": (Read.RATE, 0), "increase": (Read.INCREASE, 0)},
     "gauge": {"value": (Read.MEAN, 0), "min": (Read.MIN, 0), "max": (Read.MAX, 0)},
@@ -39,7 +39,10 @@ _READS: Mapping[str, Mapping[str, tuple[Read, float]]] = {
         "p99": (Read.QUANTILE, 0.99),
     },
 }
-"""How each column of each kind is read. The first is always read, and a row exists where it has a value."""
+"""The read function and quantile of each column, by kind of metric.
+
+A kind's first column is always read, and a row exists wherever that column has a value.
+"""
 
 METRICS = table(
     "metrics",
@@ -64,7 +67,7 @@ async def metric_rows(history: MetricHistory, clock: Clock, scan: Scan) -> Async
     """Yields the table's rows in batches. Raises Unavailable if a node that matches the filter does not respond."""
     names, now_ms = scan.ranges("name"), clock.unix_ms()
 
-    async def ask(queries: Iterable[Query], span: Span) -> Answer:
+    async def fetch(queries: Iterable[Query], span: Span) -> Answer:
         answer = await history.ask(tuple(queries), span, clock.monotonic() + CALL_SECONDS)
         if missing := [node for node in answer.unreachable if ranges_contain(scan.ranges("node"), node)]:
             raise unreachable_nodes_error(missing)
@@ -75,15 +78,15 @@ async def metric_rows(history: MetricHistory, clock: Clock, scan: Scan) -> Async
         first = next(iter(queries.values()))
         if scan.distinct and _SERIES_COLUMNS.issuperset(scan.columns):
             span = _build_point_span(HOURS.step if _METRIC_COLUMNS.issuperset(scan.columns) else HOURS.kept, now_ms)
-            if not (answer := await ask([first], span)).results[0]:
-                answer = await ask([first], span := _build_point_span(HOURS.kept, now_ms))
+            if not (answer := await fetch([first], span)).results[0]:
+                answer = await fetch([first], span := _build_point_span(HOURS.kept, now_ms))
             yield _build_rows(instrument, list(queries), span, answer)
             continue
         waiting, in_gap = list(spans(*scan.period(), now_ms=now_ms))[::-1], False
         while waiting:
             span = waiting.pop()
             try:
-                answer = await ask(queries.values(), span)
+                answer = await fetch(queries.values(), span)
             except InvalidArgument:  # the metric has too many series for so many points
                 if span.points == 1:
                     raise
@@ -92,7 +95,7 @@ async def metric_rows(history: MetricHistory, clock: Clock, scan: Scan) -> Async
             yield _build_rows(instrument, list(queries), span, answer)
             if waiting and not answer.results[0] and not in_gap:  # one query may rule out all older spans
                 older = _build_point_span(HOURS.kept, waiting[-1].end_unix_ms)
-                waiting = waiting if (await ask([first], older)).results[0] else []
+                waiting = waiting if (await fetch([first], older)).results[0] else []
             in_gap = not answer.results[0]
 
 

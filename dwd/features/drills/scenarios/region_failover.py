@@ -62,7 +62,9 @@ class CutRegion:
         await scratch.dev("link", "cut", "east", "west", "--reset")
         unsent = await probes.write(east, UNSENT)
         await drill.note(f"the link between east and west was cut, and {UNSENT} more objects were written in east")
-        await drill.poll_until("east's report through the witness", partial(in_west, "region", "health"), _knows_lag)
+        await drill.poll_until(
+            "east's report through the witness", partial(in_west, "region", "health"), _has_lag_report
+        )
         balancer = Balancer(_REGIONS, scratch.check_health)
 
         async def write() -> str:
@@ -73,7 +75,7 @@ class CutRegion:
         client = Client(drill.dr.clock, write)
         async with run_in_background(balancer.run(), client.run()):
             await drill.poll_until("a client write in east", partial(client.is_served_by, "east"))
-            lost = await self._lose_east(drill, scratch, probes, unsent)
+            lost = await self._fail_over_east(drill, scratch, probes, unsent)
             await drill.poll_until("a client write in west", partial(client.is_served_by, "west"))
             await drill.note("the load balancer routed the client to west")
             await self._fail_back(drill, scratch, probes, len(lost))
@@ -83,8 +85,13 @@ class CutRegion:
             )
         await drill.note("east is serving its clients again")
 
-    async def _lose_east(self, drill: DrillRun, scratch: ScratchCluster, probes: Probes, unsent: range) -> list[int]:
-        """Fails east over and returns the objects that west lacks. East is frozen, so its clients lose it too."""
+    async def _fail_over_east(
+        self, drill: DrillRun, scratch: ScratchCluster, probes: Probes, unsent: range
+    ) -> list[int]:
+        """Fails the region east over to west, and returns the numbers of the test objects that west lacks.
+
+        East's processes are paused, so its clients cannot reach it either.
+        """
         west, in_west = scratch.bucket(BUCKET, region="west"), partial(scratch.dwctl, region="west")
         drill.start_rto_clock()
         await scratch.dev("link", "cut", "east", "--reset")
@@ -155,13 +162,13 @@ class PlannedMove:
 
         client = Client(self._dr.clock, write)
         async with run_in_background(client.run()):
-            await self._move(drill, own)
+            await self._fail_over_and_back(drill, own)
             await drill.poll_until(f"a client write in {own}", partial(client.is_served_by, own))
             _record_client_rto(
                 drill, client, f"a client that stays in {own}; the clients of {drill.spec.region} were not measured"
             )
 
-    async def _move(self, drill: DrillRun, own: str) -> None:
+    async def _fail_over_and_back(self, drill: DrillRun, own: str) -> None:
         dr, job, region, canaries = self._dr, drill.job, drill.spec.region, Canaries(self._dr)
         injection = Injection(job=job.id, what=f"the clients of {region} are failed over", region=region)
         await injections(dr).put(drill.report.job, injection, fence=job.fence)
@@ -186,7 +193,7 @@ def _record_client_rto(drill: DrillRun, client: Client, who: str) -> None:
     drill.record_client_rto(client.gap_seconds, f"the longest time without an acknowledged write for {who}; {counts}")
 
 
-def _knows_lag(health: Any) -> bool:
+def _has_lag_report(health: Any) -> bool:
     """Returns whether west has received east's report that west is unreachable and lags behind."""
     observations = (
         entry for region in health["regions"] if region["name"] == "west" for entry in region["observations"]

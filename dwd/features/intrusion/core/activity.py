@@ -22,9 +22,10 @@ USES_MAX = 1_000
 Above half the limit, unsigned requests get no new rows. Above the limit, signed requests are counted without a bucket.
 """
 _ROW_LIMITS = {False: (USES_MAX, USES_MAX * 5 // 4), True: (USES_MAX * 3 // 2, USES_MAX * 7 // 4)}
-"""The row counts beyond which a signed request is counted without its bucket, and without its address.
+"""Two limits on the number of rows, keyed by whether the request is harmful.
 
-Harmful requests have higher limits.
+Beyond the first limit, a signed request is counted without its bucket. Beyond the second, it is also counted without
+its address. Harmful requests, such as deletes, have higher limits.
 """
 ADDRESSES_MAX = 250
 KEYS_MAX = 64
@@ -146,6 +147,7 @@ class Overwrites:
         self._counted: OrderedDict[int, bool] = OrderedDict()
 
     def read(self, who: str, bucket: str, key: str) -> None:
+        """Remembers that the account has read the object, if the object is in the tracked sample."""
         if self.is_tracked(key):
             self._counted.setdefault(hash((who, bucket, key)), False)
             if len(self._counted) > FOLLOWED_MAX:

@@ -18,7 +18,10 @@ from dwd.features.intrusion.core.windows import Counts, Members
 
 OF_A_SUBJECT = Rate(per_second=1 / (10 * MINUTE_SECONDS), burst=1)
 OF_A_DETECTOR = Rate(per_second=1 / 10, burst=30)
-"""Limits on recorded detections. Those that lock or throttle are always recorded; the number of lockouts is bounded."""
+"""Rate limits on recorded detections.
+
+A detection that locks out or throttles is always recorded, because the number of lockouts is already bounded.
+"""
 STEPS_IN_A_PIECE = 16
 PRIVILEGE_SECONDS = HOUR_SECONDS
 """Deletes are watched for this long after a change of privileges."""
@@ -55,7 +58,11 @@ class Analyzer:
         return heapq.nlargest(most, self._guessing.by_address.totals(now_ms), key=lambda pair: pair[1])
 
     def _analyze_in_steps(self, round_: Round, reports: Sequence[Report]) -> Work[None]:
-        """Handles uses before failures, so that a caller who mistyped and then signed in has a known network."""
+        """Analyzes accepted requests first, then failed sign-ins.
+
+        If a caller mistyped a secret and then signed in, the network is therefore already known when the failure is
+        counted.
+        """
         for report in reports:
             for use in report.uses:
                 self._misuse.analyze(round_, use)

@@ -25,7 +25,7 @@ _MESSAGES = {
 
 
 class SignInDetectors:
-    """The sliding windows of these detectors. A detection clears the window that it came from."""
+    """Detects attacks by counting failed sign-ins in sliding windows. A detection resets the count that caused it."""
 
     def __init__(self) -> None:
         self.by_address = Counts(HOUR_SECONDS)
@@ -41,7 +41,7 @@ class SignInDetectors:
                 self._count_wrong_secret(round_, Subject(who=credential.who, credential=claimed, place=address), count)
                 yield
         for unknown in failures.unknown:
-            self._tried(round_, Detector.ENUMERATION, Subject(place=address), unknown)
+            self._count_tried_key(round_, Detector.ENUMERATION, Subject(place=address), unknown)
         if failures.unknown:
             self._count_failing_address(round_, Subject(place=address))
         yield
@@ -63,7 +63,7 @@ class SignInDetectors:
                 # A single address must not get its whole network locked out.
                 self._count(round_, caller, network, min(count, limit), limit * WIDER)
         if not familiar:
-            self._tried(round_, Detector.SPRAYING, caller, caller.credential)
+            self._count_tried_key(round_, Detector.SPRAYING, caller, caller.credential)
             self._count_failing_address(round_, caller)
 
     def _count(self, round_: Round, caller: Subject, place: str, count: int, limit: int, spared: str = "") -> None:
@@ -75,7 +75,7 @@ class SignInDetectors:
             text = text if limit > 1 else "a sign-in from a blocked address failed"
             round_.report(Detector.BRUTE_FORCE, subject, text, address=caller.place, spared=spared)
 
-    def _tried(self, round_: Round, detector: Detector, caller: Subject, key: Hashable) -> None:
+    def _count_tried_key(self, round_: Round, detector: Detector, caller: Subject, key: Hashable) -> None:
         """Counts a key that an address has tried. A blocked address no longer counts against its network."""
         address, network = cidrs_of(caller.place)
         if round_.watches(detector, caller) and not round_.lockouts.find("", address, round_.now_ms):

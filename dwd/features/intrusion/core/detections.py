@@ -78,7 +78,7 @@ class Round:
                 held = self.lockouts.find(subject.credential, subject.place, self.now_ms)
                 if held is not None and held.answer in {answer, Action.LOCK}:
                     return
-                lockout = self._impose(subject, answer, detector)
+                lockout = self._add_lockout(subject, answer, detector)
                 spared = "" if lockout else "the lockout limit has been reached"
             if lockout is None:
                 answer, text = Action.ALERT, f"{text}; {spared}" if spared else text
@@ -94,16 +94,16 @@ class Round:
             )
         )
 
-    def _impose(self, subject: Subject, answer: Action, detector: Detector) -> Lockout | None:
+    def _add_lockout(self, subject: Subject, answer: Action, detector: Detector) -> Lockout | None:
         if subject.place and len(self.lockouts.changes) >= CHANGES_MAX:
             return None
         return self.lockouts.impose(subject, answer, detector, self.policy.lockout_seconds, self.now_ms)
 
     def _is_last_admin(self, subject: Subject) -> bool:
-        """Returns whether no other administrator of this kind, user or token, has an unlocked credential.
+        """Returns whether the subject is an administrator and no other of its kind has an unlocked credential.
 
-        The kinds cannot replace each other. Anyone can get a key locked at one address, so such lockouts are ignored
-        when the subject's key is itself misused.
+        The kinds are users and tokens, which cannot replace each other. Anyone can get a key locked at one address, so
+        such lockouts are ignored when the subject's key is itself misused.
         """
         own = self.directory.credential(subject.credential) if subject.credential else None
         if own is None or not own.admin_since_ms:

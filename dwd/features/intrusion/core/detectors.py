@@ -8,7 +8,7 @@ from dwd.base.frozen import frozen
 from dwd.base.units import HOUR_SECONDS, MINUTE_SECONDS
 
 WIDER = 3
-"""The factor from an address's limit to its network's, and from a key's limit to the whole cluster's."""
+"""A network's limit is this many times an address's limit. The same holds for the cluster and a single key."""
 FAMILIAR_TIMES = 10
 """The limit is this many times higher in a known network, where failures are mostly client bugs."""
 

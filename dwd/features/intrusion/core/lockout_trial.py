@@ -35,4 +35,5 @@ class LockoutTrial:
         return ""
 
     def familiar(self, who: str) -> KnownNetworks:  # noqa: ARG002 - as above
+        """Returns no known networks, because the self-test's key has never signed in."""
         return KnownNetworks()

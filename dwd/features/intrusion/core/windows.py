@@ -15,7 +15,7 @@ CELLS_MAX = 6_000
 SUBJECT_CELLS = 3
 """The fixed memory cost of a subject, measured in cells."""
 SLOTS = 12
-"""A count leaves its window up to one slot early."""
+"""The number of time slots in a window. Whole slots expire, so a count can expire up to one slot early."""
 
 
 class _Window(Generic[Cell]):

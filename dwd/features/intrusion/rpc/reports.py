@@ -22,10 +22,12 @@ class GrpcLeaders:
         self._channels = channels
 
     async def tell(self, node: NodeId, report: Report) -> None:
+        """Sends an activity report to the leader `node`."""
         stub = monitor_pb2_grpc.MonitorStub(self._channels.to(node))
         _ = await call(stub.ReportRequests, encode_report(report), seconds=CALL_SECONDS, mutation=True)
 
     async def failing(self, node: NodeId) -> list[tuple[str, int]]:
+        """Fetches the addresses with the most failed sign-ins, and their counts, from the leader `node`."""
         stub = monitor_pb2_grpc.MonitorStub(self._channels.to(node))
         reply = await call(stub.TellFailing, pb.TellFailingRequest(), seconds=CALL_SECONDS, mutation=False)
         return [(entry.address, entry.failures) for entry in reply.failing]

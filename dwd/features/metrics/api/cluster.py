@@ -74,15 +74,16 @@ class ClusterHistory:
         self._ranges = asyncio.Semaphore(2 * RANGES_AT_ONCE)
 
     async def ask(self, queries: tuple[Query, ...], span: Span, deadline: float) -> Answer:
+        """Runs the queries on all nodes and merges the results. The answer names any node that did not respond."""
         check_query_count(len(queries))
         async with range_slot(self._ranges, span, deadline - MERGE_SECONDS - self._clock.monotonic()):
-            return await self._ask_all(queries, span, deadline)
+            return await self._query_all_nodes(queries, span, deadline)
 
-    async def _ask_all(self, queries: tuple[Query, ...], span: Span, deadline: float) -> Answer:
+    async def _query_all_nodes(self, queries: tuple[Query, ...], span: Span, deadline: float) -> Answer:
         names, now_ms = self._names(), self._clock.unix_ms()
         request = pb.TellMetricsRequest(asked=request_message(queries, span), now_unix_ms=now_ms)
 
-        async def ask(node: NodeId) -> list[Partial] | None:
+        async def query_node(node: NodeId) -> list[Partial] | None:
             try:
                 return await self._fetch_partials(node, request, queries, span, deadline - MERGE_SECONDS)
             except InvalidArgument:
@@ -90,7 +91,7 @@ class ClusterHistory:
             except (DwError, TimeoutError):
                 return None
 
-        replies = await map_concurrent(names, ask)
+        replies = await map_concurrent(names, query_node)
         answers = [reply for reply in replies if reply is not None]
         silent = [node for node, reply in zip(names, replies, strict=True) if reply is None]
         self._silent = set(silent)
@@ -141,11 +142,11 @@ class ClusterHistory:
 
 
 def grpc_calls(channels: Channels) -> Calls:
-    async def tell(node: NodeId, request: pb.TellMetricsRequest, seconds: float) -> pb.TellMetricsReply:
+    async def query_node(node: NodeId, request: pb.TellMetricsRequest, seconds: float) -> pb.TellMetricsReply:
         stub = metrics_pb2_grpc.MetricsStub(channels.to(node))
         return await call(stub.TellMetrics, request, seconds=seconds, mutation=False)
 
-    return tell
+    return query_node
 
 
 def request_message(queries: Sequence[Query], span: Span) -> pb.QueryMetricsRequest:
