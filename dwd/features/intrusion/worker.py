@@ -52,9 +52,13 @@ _MISSED = counter(
 class Leaders(Protocol):
     """Sends reports to the leader (`tell`) and fetches its top failing addresses. Methods raise RPC errors."""
 
-    async def tell(self, node: NodeId, report: Report) -> None: ...
+    async def tell(self, node: NodeId, report: Report) -> None:
+        """Sends an activity report to the leader `node`."""
+        ...
 
-    async def failing(self, node: NodeId) -> list[tuple[str, int]]: ...
+    async def failing(self, node: NodeId) -> list[tuple[str, int]]:
+        """Fetches the addresses with the most failed sign-ins, and their counts, from the leader `node`."""
+        ...
 
 
 class IntrusionWorker:

@@ -25,7 +25,11 @@ from dwd.regions.failover.core.inventory import BACKED_UP, DEFAULTS, NOTIFICATIO
 from dwd.runtime import lazy
 
 _COMPARED_SEPARATELY = frozenset({SETTINGS, "bucket_settings", NOTIFICATIONS, "backup_repositories", "backup_policies"})
-"""Each region has its own repositories, and reading one contacts it. So only what is backed up is compared."""
+"""The kinds whose entries are not compared one by one.
+
+Each region has its own backup repositories, and reading a repository's entry contacts it. For backups, only the buckets
+and prefixes covered are therefore compared.
+"""
 
 
 async def collect_inventory(context: FeatureContext) -> Inventory:

@@ -13,7 +13,7 @@ from dwd.regions.failover.readiness import HURRIED_ASK_SECONDS, has_peer_data_re
 SOURCE = "readiness"
 
 
-async def _gather(context: FeatureContext) -> tuple[Finding, ...]:
+async def _gather_findings(context: FeatureContext) -> tuple[Finding, ...]:
     monitor = context.regions.failover.readiness
     if monitor is None or not has_peer_data_region(context.meta.view.federation()):
         return ()
@@ -35,4 +35,4 @@ def check_readiness(facts: Facts) -> Iterator[DoctorFinding]:
         )
 
 
-CHECKS = FeatureChecks(checks=(check_readiness,), after="failing-worker", sources={SOURCE: _gather})
+CHECKS = FeatureChecks(checks=(check_readiness,), after="failing-worker", sources={SOURCE: _gather_findings})

@@ -39,7 +39,7 @@ class DryRun:
             async with asyncio.timeout(SECONDS_MAX):
                 while (turn := await run_in_pool(interpreter.next_turn, entries, Mode.REHEARSE)).tasks:
                     task = turn.tasks[0]
-                    entry = await self._tried(task, task.entry(len(entries) + 1, self._context.clock.unix_ms()))
+                    entry = await self._simulate_step(task, task.entry(len(entries) + 1, self._context.clock.unix_ms()))
                     entries[task.path] = entry
                     self._changed |= entry.action in _CHANGING and entry.state not in {State.DONE, State.SKIPPED}
         except TimeoutError:
@@ -47,13 +47,13 @@ class DryRun:
             raise DeadlineExceeded("runbook.timeout", message, hint="see `dwctl cluster status`") from None
         return list(entries.values()), turn.failure
 
-    async def _tried(self, task: Task, entry: Entry) -> Entry:
+    async def _simulate_step(self, task: Task, entry: Entry) -> Entry:
         try:
             if task.step.verb and task.verdict is not State.SKIPPED:
                 self._admin.require(self._actor, task.step.verb)
             if task.verdict:
                 return entry
-            entry = await self._pre_flight(task, replace(entry, state=State.PLANNED))
+            entry = await self._check_step(task, replace(entry, state=State.PLANNED))
         except (InvalidArgument, PermissionDenied) as error:
             return mark_failed(entry, format_step_error(error, self._secrets))
         except DwError as error:
@@ -63,7 +63,7 @@ class DryRun:
             return replace(entry, state=State.UNSURE, error=f"would fail now, but earlier steps may change that{why}")
         return entry
 
-    async def _pre_flight(self, task: Task, entry: Entry) -> Entry:
+    async def _check_step(self, task: Task, entry: Entry) -> Entry:
         step = task.step
         if step.starts_job:
             request = {

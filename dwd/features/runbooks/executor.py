@@ -40,7 +40,10 @@ from dwd.objects.notifications.webhook import HttpPoster
 VERSION = 19
 """Below this active version, the previous runner's calls may carry no fencing token."""
 FENCE_SECONDS = 10.0
-"""The longest wait for fencing the shards. It is limited because the run may be meant to repair one."""
+"""The longest wait for the shards to accept the new lease.
+
+The wait is limited because the runbook's purpose may be to repair an unavailable shard.
+"""
 _OUTSIDE_METADATA = (
     "Admin/DeleteBucket",  # a worker completes a deletion that was begun
     "Admin/SetWorker",
@@ -126,7 +129,9 @@ class StepExecutor:
         try:
             match task.step.action:
                 case Action.DO if task.step.starts_job:
-                    return await (self._follow(task, entry, entry.job) if entry.job else self._start(task, entry))
+                    return await (
+                        self._wait_for_job(task, entry, entry.job) if entry.job else self._start_job(task, entry)
+                    )
                 case Action.DO:
                     return await self._call(task, entry)
                 case Action.CHECK:
@@ -170,7 +175,7 @@ class StepExecutor:
                 return result
             await self._back_off(entry)
 
-    async def _start(self, task: Task, entry: Entry) -> Entry:
+    async def _start_job(self, task: Task, entry: Entry) -> Entry:
         step, context = task.step, self._context
         while (job := await self._retry(partial(self._find_started_job, task))) is None:
             actor = await self._authorize_starter(step.verb)
@@ -196,7 +201,10 @@ class StepExecutor:
         return normalize_arguments(task.step.verb, task.arguments, stamp_ms(self._row.created))
 
     async def _find_started_job(self, task: Task) -> JobId | None:
-        """Finds the job of an attempt whose outcome is unknown. Job ids and revisions are both log indexes."""
+        """Finds the job that an attempt with an unknown outcome may have started.
+
+        Job IDs and record revisions are both log indexes, so the search ends at jobs older than the step's record.
+        """
         record, context = await self._journal.steps.find(key_of(self._job.id, task.path)), self._context
         wanted, before, more = (arguments_of(self._normalize_arguments(task)), self._row.asked_by), NEWEST, True
         while record and more:
@@ -211,7 +219,7 @@ class StepExecutor:
                     return row.job
         return None
 
-    async def _follow(self, task: Task, entry: Entry, job: JobId) -> Entry:
+    async def _wait_for_job(self, task: Task, entry: Entry, job: JobId) -> Entry:
         jobs, deadline, late = self._context.jobs, self._context.deadline, False
         while not (row := await self._retry(lambda: jobs.get(job, deadline=deadline()))).is_finished:
             late = 0 < task.step.timeout_ms <= self._now() - entry.tried_unix_ms
@@ -274,7 +282,9 @@ class StepExecutor:
 
         def cancel(current: Entry) -> Entry:
             return (
-                self._set_end_time(_cut_short(apply_replies(current) or current)) if current.state in OPEN else current
+                self._set_end_time(_mark_cancelled(apply_replies(current) or current))
+                if current.state in OPEN
+                else current
             )
 
         entry = await self._retry(lambda: self._journal.amend(self._job.id, task.path, cancel, self._job.fence))
@@ -287,8 +297,8 @@ class StepExecutor:
             if not (job := entry.job or await self._retry(partial(self._find_started_job, task))):
                 return replace(entry, state=State.CANCELLED)
             with suppress(NotFound):
-                entry = await self._follow(task, replace(entry, job=job), job)
-        return _cut_short(entry)
+                entry = await self._wait_for_job(task, replace(entry, job=job), job)
+        return _mark_cancelled(entry)
 
     def _is_repeatable(self, task: Task) -> bool:
         method = self._admin.verbs.methods.get(task.step.verb)
@@ -345,7 +355,7 @@ class StepExecutor:
             await self._job.wait(min(LOOK_SECONDS_MAX, left_ms / 1000))
 
 
-def _cut_short(entry: Entry) -> Entry:
+def _mark_cancelled(entry: Entry) -> Entry:
     """Returns the last record of a cancelled step. A step that completed anyway stays done, so that it is undone."""
     if entry.state in OPEN - {State.RETRYING} and (entry.action is Action.DO or entry.claimed):
         return replace(entry, state=State.ABANDONED, error="it is unknown whether the step took effect")
@@ -365,6 +375,9 @@ def _retry_if_allowed(task: Task, entry: Entry) -> Entry:
 
 
 def is_fenced(context: RunbookContext, method: str) -> bool:
-    """Returns whether the method changes things only by commands that carry the lease, which refuses late calls."""
+    """Returns whether the method makes all its changes through commands that carry the job's lease.
+
+    If so, a late call from an earlier job runner is rejected.
+    """
     voted = method.startswith(_VOTED_ON) and context.meta.view.federation() is not None
     return context.meta.version(CONTROL_GROUP) >= VERSION and not voted and not method.startswith(_OUTSIDE_METADATA)

@@ -74,7 +74,10 @@ class Journal:
         return job
 
     async def require_role(self, role: Role, row: JobRow) -> None:
-        """Raises PermissionDenied if `role` is below that of the run's starter, whose rights resume and cancel use."""
+        """Raises PermissionDenied if `role` is below the role of the operator who started the run.
+
+        Resuming or cancelling a run executes steps with that operator's rights.
+        """
         if role is Role.ADMIN:
             return
         record = await self.runs.find(key_of(row.job))
@@ -94,13 +97,13 @@ class Journal:
     async def amend(self, job: JobId, path: str, change: Callable[[Entry], Entry], fence: Fence | None = None) -> Entry:
         """Updates a step's record atomically, because operators and the runner may write it concurrently."""
 
-        def changed(entry: Entry | None) -> Entry:
+        def apply_change(entry: Entry | None) -> Entry:
             if entry is None:
                 message = f"{job_name(job)} has not reached a step named {path[:64]!r}"
                 raise NotFound("runbook.no_step", message, hint="see `dwctl runbook status`")
             return change(entry)
 
-        return await self.steps.update(key_of(job, path), changed, fence=fence)
+        return await self.steps.update(key_of(job, path), apply_change, fence=fence)
 
     async def secrets(self, job: JobId) -> dict[str, str]:
         """Returns the secret parameters and outputs by their handles."""
@@ -116,7 +119,7 @@ class Journal:
         await self.runs.put(key_of(job), run, secret=b"", fence=fence)
 
     async def trim(self, fence: Fence) -> None:
-        """Removes the oldest runs that are over, and orders that never became a job."""
+        """Removes the oldest finished runs, and the stored run requests that never became a job."""
         live = self._context.jobs.live()
         running = {row.job for row in live}
         await self.runs.trim(RUNS_KEPT, spare=lambda run: run.job in running, details=self.steps, fence=fence)

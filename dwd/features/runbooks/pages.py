@@ -43,7 +43,7 @@ def _build_order(view: View) -> dict[str, object]:
     return {"runbook": {"name": view.arguments["name"]}, "parameters": _parse_parameters(view)}
 
 
-async def _prepare(view: View, form: Arguments) -> Done:
+async def _redirect_to_dry_run(view: View, form: Arguments) -> Done:
     given = {
         name.removeprefix(FIELD): value for name, value in sorted(form.items()) if name.startswith(FIELD) and value
     }
@@ -103,7 +103,7 @@ PAGES = (
         query=("given",),
         load=_load_runbook,
         parts=(_RUNS,),
-        actions={"prepare": _prepare},
+        actions={"prepare": _redirect_to_dry_run},
         files=("pages.css",),
     ),
     Page(

@@ -64,16 +64,16 @@ class RunbookKind:
         return JobPlan(steps=("follow the runbook",), lines=(line,), unit="steps", details=source.encode())
 
     async def run(self, job: RunningJob) -> None:
-        await self._carry_out(job, Mode.RUN)
+        await self._execute(job, Mode.RUN)
 
     async def verify(self, job: RunningJob) -> None:
-        run = await self._carry_out(job, Mode.RUN)
+        run = await self._execute(job, Mode.RUN)
         if run.state != "done":
             raise DwError("runbook.failed", run.outcome, hint=_format_hint(job))
         job.conclude(run.outcome)
 
     async def cancelled(self, job: RunningJob) -> None:
-        run = await self._carry_out(job, Mode.CANCEL)
+        run = await self._execute(job, Mode.CANCEL)
         if run.state == "done":
             raise Conflict(
                 "runbook.over", "the run had already finished, so nothing was undone", hint=_format_hint(job)
@@ -81,7 +81,7 @@ class RunbookKind:
         if run.state == "failed":
             raise DwError("runbook.failed", run.outcome, hint=_format_hint(job))
 
-    async def _carry_out(self, job: RunningJob, mode: Mode) -> Run:
+    async def _execute(self, job: RunningJob, mode: Mode) -> Run:
         """Executes the run to its end, and returns its record."""
         context, journal = self._context, Journal(self._context)
         row = await context.jobs.get(job.id, deadline=context.deadline())
@@ -96,7 +96,7 @@ class RunbookKind:
             runbook = await load(context, run.source)
             await executor.resume()
             interpreter = Interpreter(runbook, run.parameters, run=job_name(job.id), by=row.asked_by)
-            state, outcome = _summarize(await _drive(job, interpreter, executor, mode), executor.entries, mode)
+            state, outcome = _summarize(await _execute_steps(job, interpreter, executor, mode), executor.entries, mode)
         except DwError as error:
             if error.retryable or error.code == FENCED:
                 raise
@@ -134,8 +134,8 @@ class RunbookKind:
         return order
 
 
-async def _drive(job: RunningJob, interpreter: Interpreter, executor: StepExecutor, mode: Mode) -> Turn:
-    """Performs what the interpreter asks for, and returns its last turn."""
+async def _execute_steps(job: RunningJob, interpreter: Interpreter, executor: StepExecutor, mode: Mode) -> Turn:
+    """Executes the steps that the interpreter selects until none is left, and returns its final result."""
     working: dict[str, asyncio.Task[None]] = {}
     try:
         async with asyncio.TaskGroup() as group:

@@ -16,7 +16,7 @@ from dwd.meta.core.command_versions import version_needed_error
 KIND = "runbook.source"
 VERSION = 20
 RUNBOOKS_MAX, TOTAL_BYTES_MAX = 100, 384 * KIB
-"""All runbooks together fit the one page of records that a node reads without a quorum."""
+"""These limits keep all runbooks within one page of records, which a node can read without a quorum."""
 
 
 @frozen

@@ -14,7 +14,7 @@ V = TypeVar("V")
 Given = TypeVarTuple("Given")
 
 THREADS = 3
-"""One more thread than lint and dry runs can occupy."""
+"""The pool size. It is one more than linting and dry runs can occupy, which leaves a thread for real runs."""
 PAUSE_SECONDS = 0.000_5
 _POOL = ThreadPoolExecutor(THREADS, thread_name_prefix="runbooks")
 

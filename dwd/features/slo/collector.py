@@ -1,4 +1,4 @@
-"""Moves a node's SLO counts from its meter to its spool, and from there to the control group.
+"""Collects a node's SLO counts from memory into batches on disk, and sends them to the control group.
 
 Invariant: everything counted before the last tick is on disk, except time in which all objectives were met.
 """
@@ -86,7 +86,7 @@ class Collector:
     async def work(self) -> Progress:
         if (topology := self._view.topology_or_none()) is None:
             return Progress.IDLE
-        news = self._gather(node_name(topology, self._node))
+        news = self._collect_counts(node_name(topology, self._node))
         if news:
             changes.notify()
         self.meter.set_objectives(self._catalogue.read_local())
@@ -107,11 +107,11 @@ class Collector:
     async def close(self) -> None:
         """Saves the last counts for the next start. Call it once no request is served and `work` has ended."""
         if (topology := self._view.topology_or_none()) is not None:
-            _ = self._gather(node_name(topology, self._node), sampling=False)
+            _ = self._collect_counts(node_name(topology, self._node), sampling=False)
         if self._batch:
             await self._spool.save(self._batch.cells())
 
-    def _gather(self, node: str, *, sampling: bool = True) -> bool:
+    def _collect_counts(self, node: str, *, sampling: bool = True) -> bool:
         """Adds new counts and samples to the batch, and returns whether any of them must survive a crash."""
         now, ticked_at = self._clock.unix_ms() // 1000, self._clock.monotonic()
         # The length is monotonic time: a wall clock that jumps must not make up seconds.

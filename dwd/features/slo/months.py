@@ -101,10 +101,10 @@ class ReportWorker:
         if self._meta.leads(CONTROL_GROUP) and self._meta.version(CONTROL_GROUP) >= VERSION:
             running = month_at(self._reader.now - GRACE_SECONDS, self._reader.zone)
             for back in (2, 1):  # the cluster may have been off for a month
-                await self._close(add_months(running, -back), amending=back == 1)
+                await self._finalize_month(add_months(running, -back), amending=back == 1)
         return Progress.IDLE
 
-    async def _close(self, month: str, *, amending: bool) -> None:
+    async def _finalize_month(self, month: str, *, amending: bool) -> None:
         report, revision = await self._months.stored(month)
         newer = (
             await self._build_first_edition(month)

@@ -101,11 +101,13 @@ class SloReader:
         return replace(result, episodes=tuple([await self._attach_event(episode) for episode in result.episodes]))
 
     def maintenance(self, period: Period) -> tuple[Exclusion, ...]:
-        return tuple(span for span in self._windows().values() if span.start < period.end and period.start < span.end)
+        return tuple(
+            span for span in self._read_windows().values() if span.start < period.end and period.start < span.end
+        )
 
     async def log_maintenance(self, windows: dict[str, Exclusion]) -> None:
         """Records the maintenance windows that have begun, and writes only after a change. Raises proposal errors."""
-        known, begun = self._windows(), {name: span for name, span in windows.items() if span.start <= self.now}
+        known, begun = self._read_windows(), {name: span for name, span in windows.items() if span.start <= self.now}
         if any(known.get(name) != span for name, span in begun.items()):
             latest = sorted((known | begun).items(), key=lambda item: item[1].end)[-EXCLUSIONS_MAX:]
             if dict(latest) != known:
@@ -115,10 +117,13 @@ class SloReader:
         return await self._meta.read_nearby(CONTROL_GROUP, query, deadline=self._clock.monotonic() + CALL_SECONDS)
 
     def _now_in(self, period: Period) -> int:
-        """Treats the rolling 30 days as still open, even if a quarter has ended since the period was created."""
+        """Returns the current time, but for the rolling 30 days at most the period's last second.
+
+        The rolling period thus counts as still open, even if a quarter hour has ended since it was created.
+        """
         return min(self.now, period.end - 1) if period.name == ROLLING else self.now
 
-    def _windows(self) -> dict[str, Exclusion]:
+    def _read_windows(self) -> dict[str, Exclusion]:
         return next((record.value.windows for record in self._log.read_local(self._meta.view)), {})
 
     async def _attach_event(self, episode: Episode) -> Episode:

@@ -25,7 +25,8 @@ _TICK_SECONDS = 1.0
 class Samplers:
     """Implements `Sampler`. `blocks` returns the block counts of the shards that this node leads.
 
-    `uncounted` returns the shards not yet counted. Degraded blocks in a first count are backdated to the election.
+    `uncounted` returns the shards whose blocks have not been counted since this node became their leader. Degraded
+    blocks found by such a first count are backdated to the election.
     """
 
     def __init__(
@@ -80,7 +81,11 @@ class Samplers:
         )
 
     def _late_seconds(self, now: float, degraded: int) -> int:
-        """Returns how long the first count of a shard took, if it has added degraded blocks since the last tick."""
+        """Returns by how many seconds to backdate newly found degraded blocks.
+
+        This is how long a shard's first block count took, if that count has added degraded blocks since the last tick.
+        Otherwise it is 0.
+        """
         before = self._uncounted_since
         self._uncounted_since = {group: before.get(group, now) for group in self._uncounted()}
         began = [before[group] for group in before.keys() - self._uncounted_since if self._host.leads(group)]

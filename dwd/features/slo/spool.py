@@ -29,7 +29,7 @@ from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.spool import SpoolDirectory
 
 SPOOL_BYTES_MAX = 4 * MIB
-"""Beyond it the oldest batches are dropped."""
+"""The size limit of the spool. Above it, the oldest batches are dropped."""
 _FILE = re.compile(r"[0-9a-f-]+\.[0-9]{10}")
 
 _DROPPED = counter(
@@ -88,7 +88,7 @@ class Spool:
         _ = await asyncio.to_thread(self._write, self._build_batch(cells))
 
     async def seal(self, cells: tuple[TallyCell, ...]) -> None:
-        """Ends the batch with these cells. If this is cancelled, the batch is still being filled."""
+        """Closes the current batch with these cells and queues it for sending. If cancelled, the batch stays open."""
         self._sealed.append(sealed := await asyncio.to_thread(self._write, self._build_batch(cells)))
         self._sequence += 1
         self._bytes += len(sealed.content)

@@ -73,7 +73,9 @@ class Credential:
 class Directory(Protocol):
     """Looks up accounts and buckets in this node's copy of the control group, without waiting."""
 
-    def credential(self, claimed: str) -> Credential | None: ...
+    def credential(self, claimed: str) -> Credential | None:
+        """Returns the access key or token with this ID, or None if it is not in force."""
+        ...
 
     def admins(self) -> Sequence[Credential]:
         """Returns the credentials of administrators."""
@@ -83,4 +85,6 @@ class Directory(Protocol):
         """Returns the account that owns the bucket, or "" if the bucket does not exist."""
         ...
 
-    def familiar(self, who: str) -> KnownNetworks: ...
+    def familiar(self, who: str) -> KnownNetworks:
+        """Returns the networks from which the account is known to sign in."""
+        ...

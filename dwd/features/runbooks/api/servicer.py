@@ -133,13 +133,15 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         return reply
 
     async def ApproveRunbookStep(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
-        return _encode_step(await self._reply(request, context, replies.APPROVAL, replies.add_approval), request.job)
+        return _encode_step(
+            await self._record_reply(request, context, replies.APPROVAL, replies.add_approval), request.job
+        )
 
     async def AnswerRunbookStep(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
-        return _encode_step(await self._reply(request, context, replies.ANSWER, replies.add_answer), request.job)
+        return _encode_step(await self._record_reply(request, context, replies.ANSWER, replies.add_answer), request.job)
 
     async def ClaimRunbookScript(self, request: pb.RunbookWord, context: Context) -> pb.RunbookScript:
-        entry = await self._reply(request, context, replies.SCRIPT, replies.claim_script)
+        entry = await self._record_reply(request, context, replies.SCRIPT, replies.claim_script)
         secrets = await Journal(self._runbooks).secrets(parse_job_name(request.job))
         return pb.RunbookScript(
             script=entry.text,
@@ -149,10 +151,14 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         )
 
     async def ReportRunbookScript(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
-        return _encode_step(await self._reply(request, context, replies.SCRIPT, replies.add_script_result), request.job)
+        return _encode_step(
+            await self._record_reply(request, context, replies.SCRIPT, replies.add_script_result), request.job
+        )
 
     async def AbandonRunbookScript(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
-        return _encode_step(await self._reply(request, context, replies.SCRIPT, replies.abandon_script), request.job)
+        return _encode_step(
+            await self._record_reply(request, context, replies.SCRIPT, replies.abandon_script), request.job
+        )
 
     def _resolve(self, choice: pb.RunbookChoice) -> pb.RunbookChoice:
         """Replaces the name of a stored runbook with its source."""
@@ -174,7 +180,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         name = runbook.name if named.get(runbook.name, source) == source else runbook.name + OWN_FILE
         return runbook, Run(runbook=name, source=source, parameters=values, starter=actor, began_unix_ms=now), secrets
 
-    async def _reply(self, word: pb.RunbookWord, context: Context, want: str, rule: Rule) -> Entry:
+    async def _record_reply(self, word: pb.RunbookWord, context: Context, want: str, rule: Rule) -> Entry:
         runbooks, job = self._runbooks, parse_job_name(word.job)
         journal, row = Journal(runbooks), await self._find_job(job)
         if (record := await journal.runs.find(key_of(job))) is None:

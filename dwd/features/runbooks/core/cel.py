@@ -61,6 +61,7 @@ class _Fuel:
         self._left = FUEL
 
     def burn(self, fuel: int) -> None:
+        """Deducts `fuel` from the evaluation's cost budget. Raises RuntimeError once the budget is exceeded."""
         if self._left % YIELD_FUEL < fuel:
             YIELD_HOOK.get()()
         self._left -= fuel
@@ -85,13 +86,13 @@ class _Metered(Evaluator):
     def build_ss_macro_eval(self, child: Any) -> Callable[[Any], Any]:
         inner = self.build_macro_eval(child)
 
-        def judge(item: Any) -> Any:
+        def evaluate_predicate(item: Any) -> Any:
             verdict = inner(item)
             if not isinstance(verdict, bool | celtypes.BoolType):
                 raise TypeError("all and exists require a boolean condition")
             return celtypes.BoolType(verdict)
 
-        return judge
+        return evaluate_predicate
 
     def _visit_tree(self, tree: Any) -> Any:
         self._tank.burn(1)

@@ -46,7 +46,10 @@ class Mode(Enum):
 
 @frozen
 class Task:
-    """One instance of a step, with its input evaluated. If `verdict` is set, it is recorded without running."""
+    """One instance of a step, with its input evaluated.
+
+    If `verdict` is set, the step does not run, and is recorded with that state.
+    """
 
     path: str
     step: Step
@@ -165,12 +168,12 @@ class _Walk:
         first = ""
         for step in steps:
             outcome = self._visit_step(step, indices, variables, room)
-            if self._halts(outcome):
+            if self._should_stop(outcome):
                 return outcome
             first = first or outcome or ""
         return first
 
-    def _halts(self, outcome: str | None) -> bool:
+    def _should_stop(self, outcome: str | None) -> bool:
         return outcome is None or (bool(outcome) and self._mode is not Mode.REHEARSE)
 
     def _visit_step(self, step: Step, indices: str, variables: Variables, room: int) -> str | None:
@@ -192,8 +195,10 @@ class _Walk:
     def _visit_loop(self, task: Task, indices: str, room: int) -> str | None:
         body, first = replace(task.step, for_each=""), ""
         for index, item in enumerate(task.items):
-            outcome = self._visit_step(body, f"{indices}.{index}", {**_copy(task.variables), "item": item}, room)
-            if self._halts(outcome):
+            outcome = self._visit_step(
+                body, f"{indices}.{index}", {**_copy_variables(task.variables), "item": item}, room
+            )
+            if self._should_stop(outcome):
                 return outcome
             first = first or outcome or ""
         return first
@@ -211,7 +216,7 @@ class _Walk:
             if step.undo and entry.joined:
                 self.foreign.append(f"{task.path}: its job was already running")
             elif step.undo:
-                self.undoable.append((step, indices, _copy(variables), room))
+                self.undoable.append((step, indices, _copy_variables(variables), room))
         elif self._mode is Mode.REHEARSE and entry.state is not State.SKIPPED:
             variables["steps"].update(dict.fromkeys(_list_ids(step), UNKNOWN))
         return f"{task.path}: {entry.error}" if entry.state is State.FAILED else ""
@@ -219,7 +224,9 @@ class _Walk:
     def _prepare_task(self, step: Step, indices: str, variables: Variables, room: int) -> Task:
         path = step.id + indices
         if path not in self._prepared:
-            task = Task(path=path, step=step, variables=_copy(variables), title=_render_title(step, variables))
+            task = Task(
+                path=path, step=step, variables=_copy_variables(variables), title=_render_title(step, variables)
+            )
             try:
                 task = _evaluate_items(task, room) if step.for_each else _evaluate_input(task)
             except InvalidArgument as error:
@@ -258,7 +265,7 @@ def _evaluate_input(task: Task) -> Task:
     return replace(task, input=given, text=text)
 
 
-def _copy(variables: Variables) -> dict[str, Any]:
+def _copy_variables(variables: Variables) -> dict[str, Any]:
     return {**variables, "steps": dict(variables["steps"])}
 
 

@@ -30,7 +30,7 @@ ATTEMPTS_MAX = 10
 PROBLEMS_MAX = 50
 DURATION_MS_MAX = 100_000 * DAY_MS
 RESERVED = ("runbook", "order")
-"""The job's own arguments."""
+"""The arguments of the job `runbook.run` itself, which a runbook cannot use as parameter names."""
 _WORD = re.compile(r"[a-z][a-z0-9_]{0,31}")
 _FORMER_DURATION = re.compile(r"[1-9][0-9]{0,4}(ms|s|m|h|d)")
 """The only spelling that dwd 1.1 reads."""
@@ -95,13 +95,15 @@ class _Reader:
         fields = self._parse_fields(root, ("name", "summary", "description", "parameters", "steps"))
         name = self._get(fields, "name", "")
         if not re.fullmatch(r"[a-z][a-z0-9-]{0,47}", name):
-            self._note(fields.get("name", root), "a runbook needs a name of lowercase letters, digits and dashes")
+            self._add_problem(
+                fields.get("name", root), "a runbook needs a name of lowercase letters, digits and dashes"
+            )
         parameters = tuple(self._parse_parameter(*pair) for pair in self._get(fields, "parameters", {}).items())
         self._secrets = {f"params.{parameter.name}" for parameter in parameters if parameter.secret}
         names = frozenset({"run.id", "run.by", *(f"params.{parameter.name}" for parameter in parameters)})
         steps, _ = self._parse_steps(fields, "steps", names, undoing=False)
         if "steps" not in fields or len(self._ids) > STEPS_MAX:
-            self._note(root, f"a runbook must have 1 to {STEPS_MAX} steps")
+            self._add_problem(root, f"a runbook must have 1 to {STEPS_MAX} steps")
         return Runbook(
             name=name,
             summary=self._get(fields, "summary", ""),
@@ -116,7 +118,7 @@ class _Reader:
         fields = self._parse_fields(node, ("type", "description", "required", "secret", "default"))
         kind, secret = self._parse_choice(fields, "type", "string", TYPES), self._parse_flag(fields, "secret")
         if not _WORD.fullmatch(name) or name in RESERVED:
-            self._note(
+            self._add_problem(
                 node,
                 (
                     "a parameter name must consist of lowercase letters, digits and _, and cannot be "
@@ -124,9 +126,9 @@ class _Reader:
                 ),
             )
         if kind not in TYPES:
-            self._unknown(fields["type"], "type", kind, TYPES)
+            self._report_unknown(fields["type"], "type", kind, TYPES)
         if secret and (kind != "string" or "default" in fields):
-            self._note(node, "a secret must be a string without a default")
+            self._add_problem(node, "a secret must be a string without a default")
         return Parameter(
             name=name,
             type=kind,
@@ -140,11 +142,11 @@ class _Reader:
         """Returns the steps, and the names that are in scope after them."""
         steps, after = [], names
         if key in fields and fields[key].value == []:
-            self._note(fields[key], f"{key} needs at least one step")
+            self._add_problem(fields[key], f"{key} needs at least one step")
         for node in self._get(fields, key, []):
             actions = [action for action in Action if isinstance(node.value, dict) and action in node.value]
             if len(actions) != 1:
-                self._note(node, f"a step must have exactly one of: {', '.join(Action)}")
+                self._add_problem(node, f"a step must have exactly one of: {', '.join(Action)}")
                 continue
             step, more = self._parse_step(node, actions[0], names if key == "parallel" else after, undoing=undoing)
             steps.append(step)
@@ -155,10 +157,12 @@ class _Reader:
         fields = self._parse_fields(node, (action, *_COMMON, *_FIELDS[action]))
         name = self._get(fields, "id", f"{action}_{len(self._ids) + 1}")
         if not _WORD.fullmatch(name) or name in self._ids:
-            self._note(fields.get("id", node), "an id must be unique and consist of lowercase letters, digits and _")
+            self._add_problem(
+                fields.get("id", node), "an id must be unique and consist of lowercase letters, digits and _"
+            )
         self._ids.append(name)
         if undoing and "undo" in fields:
-            self._note(fields["undo"], "an undo step cannot have its own undo")
+            self._add_problem(fields["undo"], "an undo step cannot have its own undo")
         names = outer | {"item"} if "for_each" in fields else outer
         step = Step(
             id=name,
@@ -181,7 +185,7 @@ class _Reader:
         retry = self._parse_fields(fields["retry"], ("attempts", "pause")) if "retry" in fields else {}
         attempts = self._get(retry, "attempts", 3 if "retry" in fields else 1)
         if not 1 <= attempts <= ATTEMPTS_MAX:
-            self._note(retry["attempts"], f"attempts must be between 1 and {ATTEMPTS_MAX}")
+            self._add_problem(retry["attempts"], f"attempts must be between 1 and {ATTEMPTS_MAX}")
         subject = "" if step.action is Action.WAIT else self._get(fields, step.action, "")
         method = self._verbs.methods.get(subject)
         result_names = names | ({f"result.{field}" for field in ("", *method.answers)} if method else {"result"})
@@ -209,36 +213,38 @@ class _Reader:
         verb, verb_node = step.subject, fields[step.action]
         method = self._verbs.methods.get(verb)
         if verb == JOB_KIND:
-            self._note(verb_node, "a runbook cannot start another runbook")
+            self._add_problem(verb_node, "a runbook cannot start another runbook")
         elif method is None and verb not in self._verbs.jobs:
-            self._unknown(verb_node, "job or method", verb, {*self._verbs.jobs, *self._verbs.methods})
+            self._report_unknown(verb_node, "job or method", verb, {*self._verbs.jobs, *self._verbs.methods})
         elif step.action is Action.CHECK and not (method and method.reads):
-            self._note(verb_node, f"{verb} is not read-only: use `do`")
+            self._add_problem(verb_node, f"{verb} is not read-only: use `do`")
         elif method and step.force:
-            self._note(fields["force"], "force applies only to jobs; put the fields of a method in `with`")
+            self._add_problem(fields["force"], "force applies only to jobs; put the fields of a method in `with`")
         for key, node in self._get(fields, "with", {}).items():
             secret = method is not None and key in SECRET_FIELDS
             if method and key not in method.fields:
-                self._unknown(node, "field", key, method.fields)
+                self._report_unknown(node, "field", key, method.fields)
             elif secret and "${{" not in str(node.value):
-                self._note(node, f"{key} must not be written in the runbook: use a secret parameter")
+                self._add_problem(node, f"{key} must not be written in the runbook: use a secret parameter")
             elif method and "${{" not in str(node.plain()):
                 try:
                     method.validate({key: node.plain()})
                 except InvalidArgument as error:
-                    self._note(node, error.message)
-            self._templates(node, names, takes_secret=secret)
+                    self._add_problem(node, error.message)
+            self._check_templates(node, names, takes_secret=secret)
 
     def _check_script(self, step: Step, fields: Fields, names: Names) -> None:
         self._has_scripts = True
         if "${{" in step.subject:
-            self._note(fields["run"], "expressions are not allowed in a script: pass values as variables in `with`")
+            self._add_problem(
+                fields["run"], "expressions are not allowed in a script: pass values as variables in `with`"
+            )
         if len(step.subject.encode()) > FILLED_BYTES_MAX:
-            self._note(fields["run"], f"a script can be at most {FILLED_BYTES_MAX} bytes long")
+            self._add_problem(fields["run"], f"a script can be at most {FILLED_BYTES_MAX} bytes long")
         for key, node in self._get(fields, "with", {}).items():
             if not re.fullmatch(r"[A-Z][A-Z0-9_]*", key):
-                self._note(node, "a script variable name must consist of uppercase letters, digits and _")
-            self._templates(node, names, takes_secret=True)
+                self._add_problem(node, "a script variable name must consist of uppercase letters, digits and _")
+            self._check_templates(node, names, takes_secret=True)
 
     def _parse_prompt(self, action: Action, fields: Fields, names: Names) -> dict[str, Any]:
         """Returns the input of a notify, ask or approve step."""
@@ -247,33 +253,33 @@ class _Reader:
             return {"to": self._text(fields, "to", names)}
         if action is Action.ASK:
             for choice in (choices := self._get(fields, "choices", [])):
-                self._templates(choice, names)
+                self._check_templates(choice, names)
             return {"choices": [choice.plain() for choice in choices]}
         role = self._parse_choice(fields, "role", "operator", roles := ("operator", "admin"))
         if role not in roles:
-            self._unknown(fields["role"], "role", role, roles)
+            self._report_unknown(fields["role"], "role", role, roles)
         count = fields.get("count", Node(value=1, line=0))
-        self._templates(count, names)
+        self._check_templates(count, names)
         if "${{" not in str(count.value) and count.value not in range(1, APPROVALS_MAX + 1):
-            self._note(count, f"count must be between 1 and {APPROVALS_MAX}")
+            self._add_problem(count, f"count must be between 1 and {APPROVALS_MAX}")
         return {"role": role, "count": count.to_python()}
 
     def _text(self, fields: Fields, key: str, names: Names) -> str:
         if text := str(self._get(fields, key, "")):
-            self._templates(fields[key], names)
+            self._check_templates(fields[key], names)
         return text
 
-    def _templates(self, node: Node, names: Names, *, takes_secret: bool = False) -> None:
+    def _check_templates(self, node: Node, names: Names, *, takes_secret: bool = False) -> None:
         if isinstance(node.value, list | dict):
             for child in node.value.values() if isinstance(node.value, dict) else node.value:
-                self._templates(child, names)
+                self._check_templates(child, names)
         elif isinstance(node.value, str):
             try:
                 if not (takes_secret and sole_expression(node.value) in self._secrets):
                     for expression in split_template(node.value)[1::2]:
-                        self._resolve(node, expression, names)
+                        self._check_references(node, expression, names)
             except InvalidArgument as error:
-                self._note(node, error.message)
+                self._add_problem(node, error.message)
 
     def _parse_expression(self, fields: Fields, key: str, names: Names) -> str:
         if key not in fields:
@@ -282,22 +288,22 @@ class _Reader:
         text = str(node.value).lower() if isinstance(node.value, bool) else str(self._get(fields, key, "true")).strip()
         try:
             text = sole_expression(text) or text
-            self._resolve(node, text, names)
+            self._check_references(node, text, names)
         except InvalidArgument as error:
-            self._note(node, error.message)
+            self._add_problem(node, error.message)
         return text
 
-    def _resolve(self, node: Node, expression: str, names: Names) -> None:
+    def _check_references(self, node: Node, expression: str, names: Names) -> None:
         for variable, field in references(expression):
             name = f"{variable}.{field}" if field else variable
             if name in self._secrets:
-                self._note(
+                self._add_problem(
                     node, f"{name} is secret: use it only as the entire value of a secret field or script variable"
                 )
             elif variable == "steps" and name not in names:
-                self._note(node, f"{name} is not an earlier step: check the id and the order of the steps")
+                self._add_problem(node, f"{name} is not an earlier step: check the id and the order of the steps")
             elif variable not in names and f"{variable}.{field}" not in names:
-                self._unknown(node, "name", name, names)
+                self._report_unknown(node, "name", name, names)
 
     def _parse_duration(self, fields: Fields, key: str) -> int:
         if key not in fields:
@@ -308,7 +314,7 @@ class _Reader:
                 if not _FORMER_DURATION.fullmatch(text):
                     self._new_spellings.add(fields[key].line)
                 return ms
-        self._note(fields[key], f"{key} must be a duration such as 30s, 5m, 2h or 1d")
+        self._add_problem(fields[key], f"{key} must be a duration such as 30s, 5m, 2h or 1d")
         return 0
 
     def _parse_choice(self, fields: Fields, key: str, default: str, words: Iterable[str]) -> str:
@@ -320,10 +326,10 @@ class _Reader:
 
     def _parse_fields(self, node: Node, known: Collection[str]) -> Fields:
         if not isinstance(node.value, dict):
-            self._note(node, f"expected a mapping; allowed keys: {', '.join(known)}")
+            self._add_problem(node, f"expected a mapping; allowed keys: {', '.join(known)}")
             return {}
         for key in node.value.keys() - set(known):
-            self._unknown(node.value[key], "field", key, known)
+            self._report_unknown(node.value[key], "field", key, known)
         return {key: child for key, child in node.value.items() if key in known}
 
     def _get(self, fields: Fields, key: str, default: Any) -> Any:
@@ -335,15 +341,15 @@ class _Reader:
         if isinstance(default, bool) and (truth := parse_boolean(str(fields[key].value))) is not None:
             self._new_spellings.add(fields[key].line)
             return truth
-        self._note(fields[key], f"{key} must be {_SHAPES[type(default)]}")
+        self._add_problem(fields[key], f"{key} must be {_SHAPES[type(default)]}")
         return default
 
     def _parse_flag(self, fields: Fields, key: str) -> bool:
         return bool(self._get(fields, key, default=False))
 
-    def _unknown(self, node: Node, what: str, word: str, known: Collection[str]) -> None:
+    def _report_unknown(self, node: Node, what: str, word: str, known: Collection[str]) -> None:
         near = get_close_matches(word[:64], known, n=1) if len(self.problems) < PROBLEMS_MAX else []
-        self._note(node, f"unknown {what} {word[:64]!r}" + (f"; did you mean {near[0]}?" if near else ""))
+        self._add_problem(node, f"unknown {what} {word[:64]!r}" + (f"; did you mean {near[0]}?" if near else ""))
 
-    def _note(self, node: Node, message: str) -> None:
+    def _add_problem(self, node: Node, message: str) -> None:
         self.problems.add(Problem(line=node.line, message=message))

@@ -19,7 +19,11 @@ BYTES_MAX = 8 * 1024
 def bind(
     runbook: Runbook, given: Mapping[str, str], secrets: Mapping[str, str]
 ) -> tuple[dict[str, Any], dict[str, str]]:
-    """Returns the parameters as expressions see them, and the secrets by their handles. Raises InvalidArgument."""
+    """Validates and converts the parameters of a run. Raises InvalidArgument.
+
+    Returns the values that expressions see, in which each secret is replaced by a handle, and a mapping from handles to
+    secrets.
+    """
     see = "run `dwctl runbook show` to list the parameters"
     if unknown := sorted({*given, *secrets} - {parameter.name for parameter in runbook.parameters}):
         raise InvalidArgument("runbook.parameter", f"{runbook.name} has no parameter {unknown[0][:64]!r}", hint=see)

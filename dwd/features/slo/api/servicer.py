@@ -167,7 +167,7 @@ def excluded_messages(windows: Iterable[Exclusion]) -> list[pb.ExcludedSpan]:
 
 
 def explanation_message(found: Explanation, period: Period, *, running: bool) -> pb.ObjectiveExplanation:
-    def consumers(entries: Iterable[Consumer]) -> list[pb.BudgetConsumer]:
+    def encode_consumers(entries: Iterable[Consumer]) -> list[pb.BudgetConsumer]:
         return [
             pb.BudgetConsumer(name=consumer.name, bad=consumer.bad, share=found.share(consumer.bad))
             for consumer in entries
@@ -187,9 +187,9 @@ def explanation_message(found: Explanation, period: Period, *, running: bool) ->
     return pb.ObjectiveExplanation(
         period=period_message(period),
         standing=status_message(found.standing, running=running),
-        nodes=consumers(found.nodes),
-        buckets=consumers(found.buckets),
-        codes=consumers(found.codes),
+        nodes=encode_consumers(found.nodes),
+        buckets=encode_consumers(found.buckets),
+        codes=encode_consumers(found.codes),
         episodes=episodes,
         days=[pb.SloDay(from_unix_ms=day.start * 1000, total=day.total, bad=day.bad) for day in found.days],
     )

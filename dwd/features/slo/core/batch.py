@@ -12,7 +12,10 @@ from dwd.meta.core.control.slo_counters.commands import MINUTE, Dimension, Tally
 
 CAUSES_SENT = 8
 CAUSES_KEPT = 64
-"""Limits on the causes sent and kept for each dimension of a cell. Those with the highest counts stay."""
+"""The most causes of bad events that are sent, and kept, for one series and minute.
+
+The limits apply separately to nodes, buckets and error codes. The causes with the highest counts stay.
+"""
 
 
 @frozen

@@ -22,7 +22,7 @@ BEFORE_MIN = 100
 
 @frozen
 class Burn:
-    """The counts of a request-based objective over the two spans of `spans_of`."""
+    """The request counts of one objective, before an upgrade or drill began and since then."""
 
     objective: Objective
     before: TallySum
@@ -30,7 +30,8 @@ class Burn:
 
 
 def spans_of(since: int, now: int, skipped: int = 0) -> tuple[TallySpan, TallySpan]:
-    """Returns the hour before the minute `since`, and the last minutes after it. Times are Unix seconds.
+    """Returns two time spans to compare: the hour before `since`, and the most recent minutes after `since`. Times are
+    Unix seconds, and `since` is the start of a minute.
 
     The first `skipped` seconds from `since` on are in neither span.
     """

@@ -66,7 +66,7 @@ def explain_budget(standing: BudgetStatus, found: TallyRowsAnswer, period: Perio
     """Returns the explanation, whose episodes have no events yet."""
     bad = sum(row.bad for row in found.rows)
 
-    def consumers(dimension: Dimension) -> tuple[Consumer, ...]:
+    def list_consumers(dimension: Dimension) -> tuple[Consumer, ...]:
         named = [Consumer(name=cause.name, bad=cause.bad) for cause in found.causes if cause.dimension is dimension]
         # A bad second need not concern any bucket or node, so the remainder is not attributed.
         rest = 0 if standing.objective.unit is Unit.SECONDS else bad - sum(cause.bad for cause in named)
@@ -77,9 +77,9 @@ def explain_budget(standing: BudgetStatus, found: TallyRowsAnswer, period: Perio
     )
     return Explanation(
         standing=standing,
-        nodes=consumers(Dimension.NODE),
-        buckets=consumers(Dimension.BUCKET),
-        codes=consumers(Dimension.CODE),
+        nodes=list_consumers(Dimension.NODE),
+        buckets=list_consumers(Dimension.BUCKET),
+        codes=list_consumers(Dimension.CODE),
         episodes=tuple(episodes[:EPISODES_MAX]),
         days=_sum_by_day([start for start in period.day_starts() if start <= now], found.rows),
     )

@@ -62,7 +62,7 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
             if request.user in {"", entry.user} and (entry.techniques or not request.suspicious)
         ]
         queries = [self._to_message(entry) for entry in wanted[-limit:]]
-        answers, silent = await self._ask_others(peer, lambda stub: stub.ListQueries, request)
+        answers, silent = await self._call_other_nodes(peer, lambda stub: stub.ListQueries, request)
         queries += [query for answer in answers for query in answer.queries]
         queries.sort(key=lambda query: query.began_unix_ms)
         return pb.ListQueriesReply(queries=queries[-limit:], silent_nodes=silent)
@@ -72,7 +72,7 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
         request.user = self._get_user_restriction(peer, RUNNING) or request.user
         if (entry := await self._queries.cancel(request.id, user=request.user)) is not None:
             return self._to_message(entry)
-        answers, silent = await self._ask_others(peer, lambda stub: stub.CancelQuery, request)
+        answers, silent = await self._call_other_nodes(peer, lambda stub: stub.CancelQuery, request)
         if answers:
             info: pb.QueryInfo = answers[0]
             return info
@@ -102,15 +102,18 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
         confined = scope_of(self._context.meta.view, peer.name, peer.key)
         return "" if self._context.role_of(peer) in roles and not confined else str(peer)
 
-    async def _ask_others(
+    async def _call_other_nodes(
         self, peer: Peer, method: Callable[[sql_pb2_grpc.SqlStub], Any], request: object
     ) -> tuple[list[Any], list[str]]:
-        """Returns the other nodes' replies, and the names of unresponsive nodes. A node's call is not forwarded."""
+        """Calls all other nodes, and returns their replies and the names of those that did not respond.
+
+        If the request itself came from a node, it is not forwarded again.
+        """
         context = self._context
         answers: list[Any] = []
         silent: list[str] = []
 
-        async def ask(node: NodeId, name: str) -> None:
+        async def call_node(node: NodeId, name: str) -> None:
             try:
                 stub = sql_pb2_grpc.SqlStub(context.channels.to(node))
                 answers.append(await call(method(stub), request, seconds=PEER_SECONDS, mutation=False))
@@ -122,7 +125,7 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
         if peer.kind is not PeerKind.NODE:
             nodes = context.meta.view.topology().nodes
             await map_concurrent(
-                (row for row in nodes if row.node != context.node), lambda row: ask(row.node, row.name)
+                (row for row in nodes if row.node != context.node), lambda row: call_node(row.node, row.name)
             )
         return answers, sorted(silent)
 

@@ -22,7 +22,7 @@ class Range(NamedTuple):
 
     @property
     def prefix(self) -> str:
-        """The longest text with which all its values begin."""
+        """The longest prefix that all values in the range share."""
         try:
             text = self.first.decode()
         except UnicodeDecodeError as error:

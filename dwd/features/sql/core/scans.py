@@ -37,7 +37,10 @@ class Scan:
     columns: tuple[str, ...]
     filter: Filter = EVERY_ROW
     named: tuple[str, ...] = ()
-    """The buckets that the statement names. These are needed because S3 does not list other owners' buckets."""
+    """The buckets that the statement names explicitly.
+
+    A scan could not find them all otherwise, because a bucket listing omits the buckets of other owners.
+    """
     distinct: bool = False
     """True if the query ignores duplicate rows."""
 
