@@ -33,8 +33,8 @@ class Node:
 
     def to_python(self) -> Any:
         if isinstance(self.value, dict):
-            return {key: node.plain() for key, node in self.value.items()}
-        return [node.plain() for node in self.value] if isinstance(self.value, list) else self.value
+            return {key: node.to_python() for key, node in self.value.items()}
+        return [node.to_python() for node in self.value] if isinstance(self.value, list) else self.value
 
 
 def syntax_error(line: int, message: str) -> InvalidArgument:

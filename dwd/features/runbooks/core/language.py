@@ -207,7 +207,7 @@ class _Reader:
             self._check_script(step, fields, names)
         elif step.action is not Action.WAIT:
             return replace(step, given=self._parse_prompt(step.action, fields, names))
-        return replace(step, given={key: node.plain() for key, node in self._get(fields, "with", {}).items()})
+        return replace(step, given={key: node.to_python() for key, node in self._get(fields, "with", {}).items()})
 
     def _check_call(self, step: Step, fields: Fields, names: Names) -> None:
         verb, verb_node = step.subject, fields[step.action]
@@ -226,9 +226,9 @@ class _Reader:
                 self._report_unknown(node, "field", key, method.fields)
             elif secret and "${{" not in str(node.value):
                 self._add_problem(node, f"{key} must not be written in the runbook: use a secret parameter")
-            elif method and "${{" not in str(node.plain()):
+            elif method and "${{" not in str(node.to_python()):
                 try:
-                    method.validate({key: node.plain()})
+                    method.validate({key: node.to_python()})
                 except InvalidArgument as error:
                     self._add_problem(node, error.message)
             self._check_templates(node, names, takes_secret=secret)
@@ -254,7 +254,7 @@ class _Reader:
         if action is Action.ASK:
             for choice in (choices := self._get(fields, "choices", [])):
                 self._check_templates(choice, names)
-            return {"choices": [choice.plain() for choice in choices]}
+            return {"choices": [choice.to_python() for choice in choices]}
         role = self._parse_choice(fields, "role", "operator", roles := ("operator", "admin"))
         if role not in roles:
             self._report_unknown(fields["role"], "role", role, roles)
