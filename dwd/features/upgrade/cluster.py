@@ -28,7 +28,9 @@ _WORK = "dwd.gateway.work.duration"
 Nodes before 1.3 lack it, so it is queried separately, and _DURATION is the fallback.
 """
 _OUR_FAULT = "50[0234]"
-"""Excludes status 501, which means that the client requested an unimplemented feature."""
+"""Matches the HTTP statuses that count as server errors. 501 only means that a client requested an unimplemented
+feature.
+"""
 
 
 class LiveCluster:
@@ -48,16 +50,19 @@ class LiveCluster:
         return min((policy.goal for policy in self._survey.policies()), key=list(Goal).index, default=Goal.NONE)
 
     async def objections(self, going: Collection[NodeId], *, forced: bool) -> tuple[str, ...]:
+        """Returns the reasons not to stop the nodes in `going`. With `forced`, omits those that can be overridden."""
         picture = await self._assessor.picture()
         verdict = await self._survey.aside(partial(preflight, picture, frozenset(going), self._survey.policies()))
         return verdict.blockers if forced else (*verdict.blockers, *verdict.refusals)
 
     async def hand_over(self, job: RunningJob, going: Collection[NodeId]) -> None:
+        """Tries to transfer Raft leaderships away from the nodes in `going`."""
         await self._handing.try_transfers(
             job, lambda groups: plan_failover_moves(groups, going, self._handing.get_eligible_nodes())
         )
 
     async def served(self, seconds: int) -> tuple[Served, ...]:
+        """Returns the request count, error count and latency per node and operation over the last `seconds`."""
         query = partial(Query, window_seconds=seconds, by=(NODE, _OPERATION))
         queries = (
             query(metric=_REQUESTS, read=Read.INCREASE),

@@ -40,7 +40,11 @@ class UpgradeContext:
         return None if row is None or row.is_finished else row
 
     async def find_rollback_release(self, series: str, method: Method) -> str:
-        """Returns the rollback target for nodes switched by hand: the latest installed, or else recorded, release."""
+        """Returns the release to roll back to when an operator switched the nodes manually.
+
+        This is the latest installed release of `series`. If none is found, it is the latest release of that series
+        known from the last upgrade, or else patch 0.
+        """
         known = [Release.parse(f"{series}.0")]
         if (last := await self.store.newest()) is not None:
             known.append(Release.parse(last.source if last.going_back else last.order.target))

@@ -24,7 +24,7 @@ class Upgrade:
     unfinalized: bool = False
 
 
-async def _gather(context: FeatureContext) -> Upgrade | None:
+async def _read_unfinished_upgrade(context: FeatureContext) -> Upgrade | None:
     status = upgrade_progress(context.meta, context.clock)
     if status.waits is Waits.NOTHING:
         return None
@@ -55,4 +55,4 @@ def upgrade_left(facts: Facts) -> Iterator[DoctorFinding]:
         yield (warning if upgrade.halted else advice)("cluster", upgrade.summary, "dwctl upgrade status")
 
 
-CHECKS = FeatureChecks(checks=(version_mix, upgrade_left), after="clock", sources={SOURCE: _gather})
+CHECKS = FeatureChecks(checks=(version_mix, upgrade_left), after="clock", sources={SOURCE: _read_unfinished_upgrade})

@@ -84,7 +84,10 @@ class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
         return await run_migration_dry_run(self._service.migrations)
 
     async def _require_role(self, context: Context) -> None:
-        """Requires the role for the upgrade's job, so that resuming cannot bypass the finalize role."""
+        """Requires the caller to have the role needed to start the upgrade's current job.
+
+        Otherwise a caller who may not finalize could do so by resuming the upgrade.
+        """
         if (row := await self._service.job()) is not None:
             kind = row.kind
         else:

@@ -1,4 +1,4 @@
-"""Judges the canary against the nodes that still run the old release, over the same seconds.
+"""Compares the canary node with its peers, which still run the old release. The canary fails for these reasons:
 
     restart    one of its processes exited unexpectedly, even once
     errors     it fails over 1 % of its requests, and 3 times the share of its peers
@@ -24,7 +24,10 @@ REQUESTS_MIN = 20
 SLOWER_SECONDS_MIN = 0.025
 ERRORS_MIN, ERROR_SHARE_MIN = 5, 0.01
 GROWTH_BYTES_MIN = 8 * MIB
-"""A leak grows by this much in each of the last three quarters of the soak. A full cache does not."""
+"""Memory counts as leaking only if it grows this much in each of the soak period's last three quarters.
+
+A cache that has filled up stops growing, so it does not count.
+"""
 EXCESS_BYTES_MIN, EXCESS_SHARE_MIN = 64 * MIB, 0.25
 SAMPLES_MAX = 64
 START_SLACK_SECONDS = 5.0
@@ -43,7 +46,7 @@ class Served:
 
 @frozen
 class SoakCursor:
-    """The observations of the canary so far. Another runner resumes the soak from this cursor."""
+    """The observations of the canary so far. If the job moves to another node, the soak test resumes from them."""
 
     seconds: float = 0.0
     """How long the canary has been observed, excluding time without a job runner."""

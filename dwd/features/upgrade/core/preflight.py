@@ -80,7 +80,7 @@ class Credential:
     holder: str
     seconds_left: float
     alarmed: bool
-    """Its renewal is overdue (`dwd.net.pki.renewal`)."""
+    """True if the certificate's renewal is overdue (`dwd.net.pki.renewal`)."""
 
 
 @frozen
@@ -287,7 +287,7 @@ def require_no_blockers(findings: Sequence[PreflightResult], waived: Collection[
 
 @frozen
 class NodeInspection:
-    """What a switcher found on one node. A field is None if it could not be read."""
+    """The installed releases and configuration check of one node. A field is None if it could not be read."""
 
     node: str
     installation: Installation | None = None
@@ -336,7 +336,10 @@ def _check_upgrade_path(source: Release, target: Release, finalized: Series, fol
 
 
 def _find_previous_series(target: Release, source: Release, sites: Sequence[NodeInspection]) -> str:
-    """Returns the series before the target's. If no binary reports it, infers it from the version numbers."""
+    """Returns the release series (major.minor) that precedes the target's series.
+
+    If no binary reports the predecessor, it is inferred from the version numbers.
+    """
     reported = (site.fitness.series for site in sites if site.fitness)
     if known := next((series for series in (*SERIES, *reported) if series.name == target.series), None):
         return known.follows

@@ -82,9 +82,10 @@ class ClusterSnapshot:
 
 
 def explain_not_caught_up(snapshot: ClusterSnapshot, node: NodeSnapshot, marks: Mapping[GroupId, int]) -> str:
-    """Returns why the node cannot serve as before, or an empty string.
+    """Returns why a restarted node is not yet ready to serve, or an empty string.
 
-    `marks` are the commit indexes at some moment after the node started. Under load it never reaches the current ones.
+    The node must have applied each group's log up to `marks`, the commit indexes at some moment after it started. The
+    target is fixed because under load a node never reaches the current commit indexes.
     """
     if not node.is_responding:
         return f"{node.name} is not responding"

@@ -27,9 +27,9 @@ class Waits(StrEnum):
     NOTHING = "nothing"
     """The upgrade has finished, or none exists."""
     ITSELF = "itself"
-    """A job is working on it, or a timer will finalize it."""
+    """A job is working on the upgrade, or a timer will finalize the upgrade."""
     OPERATOR = "operator"
-    """It has stopped partway, and needs an operator."""
+    """The upgrade has stopped partway and needs an operator."""
     FINALIZING = "finalizing"
     """Every node has the new release, and nobody has decided to keep it."""
 
@@ -40,11 +40,11 @@ class UpgradeStatus:
     waits: Waits
     next: str = ""
     since_unix_ms: int | None = None
-    """When it began waiting to be finalized. This is unknown if the nodes were switched by hand."""
+    """When the upgrade began waiting to be finalized. This is unknown if the nodes were switched manually."""
 
 
 def job_of(live: Sequence[JobRow]) -> JobRow | None:
-    """Returns the job that works on an upgrade. A rollback takes over from a roll, so the newest counts."""
+    """Returns the newest upgrade job, if any. Several can be live, because a rollback takes over from a rollout."""
     return max((row for row in live if row.kind in {ROLL, ROLLBACK, FINALIZE}), key=lambda row: row.job, default=None)
 
 

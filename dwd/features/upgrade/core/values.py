@@ -109,13 +109,13 @@ class Upgrade:
     """Why the upgrade stopped or was rolled back."""
     canary: str = ""
     soaked: str = ""
-    """What the soak showed. It is empty until the canary has passed."""
+    """A summary of the canary's soak test. It is empty until the canary has passed."""
     going_back: bool = False
     """True once a rollback has begun. Resuming a stopped upgrade then continues the rollback."""
     lowering: bool = False
     """True while a rollback after finalization still has to lower the active version."""
     judged_since: int = 0
-    """The SLOs are judged from this minute on, in Unix seconds."""
+    """The start of the period in which the upgrade monitors the SLOs: a whole minute, in Unix seconds."""
     straggler: Straggler | None = None
     auto_finalize_job: int = 0
     auto_finalize_refusal: str = ""
@@ -175,7 +175,10 @@ class NodeUpgrade:
     job: int = 0
     """The job that last worked on this node. Only a later job retries a failed node."""
     switched_unix_ms: int | None = None
-    """The supervisor's last switch time beforehand. Once it changes, the switch is not requested again."""
+    """When the node's supervisor last switched releases, as read before this switch was requested.
+
+    Once the supervisor reports a different time, the switch has happened and is not requested again.
+    """
     crashes_before: int | None = None
     """The node's crash count when the release was retried. Only later crashes count."""
     short_before: int = 0
@@ -194,7 +197,11 @@ class NodeUpgrade:
 
 
 def choose_defaults_version(newest: Upgrade | None, active: int) -> int:
-    """Returns the active version, or that of an earlier series which every node ran without finalizing it."""
+    """Returns the cluster version whose defaults apply, which is normally the active version.
+
+    If every node completed an upgrade that is not finalized, the version of that upgrade's target applies if higher.
+    This exception does not cover an upgrade to this binary's own release series.
+    """
     if newest is None or newest.phase not in {Phase.UPGRADED, Phase.FINALIZING}:
         return active
     target = Release.parse(newest.order.target).series

@@ -21,7 +21,7 @@ from dwd.features.upgrade.core.arguments import AT_ONCE_MAX
 from dwd.features.upgrade.core.snapshot import ClusterSnapshot, NodeSnapshot
 
 SHARE_MAX = 3
-"""At most one node in this many may be down, so the others get at most 50 % more clients."""
+"""The node count divided by this is the most nodes that may be down. The others then get at most 50 % more clients."""
 
 
 def choose_canary(snapshot: ClusterSnapshot, target: str, *, wanted: str, sequence: Sequence[str] | None) -> str:
