@@ -15,7 +15,7 @@ from dwctl.cmdline.dispatch import Load
 from dwd.base.help_pages import HELP, choices, list_subcommands, summary
 
 _PLAIN = re.compile(r"[\w.,:/=@+-]+")
-"""Only such words are offered: shells insert what they are given without quoting it."""
+"""Matches the words that are safe to offer, because shells insert completions without quoting them."""
 
 
 def completions(load: Load, words: Sequence[str]) -> list[str]:

@@ -19,7 +19,7 @@ UsageError: type[Any] = typer.BadParameter.__bases__[0]
 """The exception for invalid options. typer does not export it by name."""
 
 Load = Callable[[str], typer.Typer]
-"""Returns the commands that a line with this first word may need; all of them for the empty word."""
+"""Loads the commands needed for a command line's first word. An empty word loads all commands."""
 
 
 def run(load: Load, words: Sequence[str]) -> int:

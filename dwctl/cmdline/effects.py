@@ -112,7 +112,7 @@ LOCAL = {
 }
 """Describes each command that changes local files or processes. A dry run prints this instead of running it."""
 OWN_PLANS = ("raft member ", "runbook ")
-"""These verbs have a dry run and wait, but their plans are not those of jobs and have no hash."""
+"""Prefixes of commands that have --dry-run and --wait but no --plan, because their plans have no hash."""
 FOLLOWING = frozenset({"cluster verify", "job watch", "runbook status"})
 """These verbs follow a job without having --wait."""
 

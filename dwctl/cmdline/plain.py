@@ -41,7 +41,7 @@ def install_fast_parsers(command: Any, verb: str = "") -> None:
 
 
 def _parse_simple(value: Any, parameter: Any) -> Any:
-    """Returns what typer would make of the value, or _NOT_PLAIN."""
+    """Parses a simple value as typer would. Returns _NOT_PLAIN if typer itself must parse it."""
     kind = parameter.type_descriptor.annotation
     if value is None:
         return () if parameter.multiple or parameter.nargs == -1 else None

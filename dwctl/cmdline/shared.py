@@ -6,7 +6,7 @@
 | has `--wait` | `--timeout` |
 | plans a job | `--plan` |
 
-The verb never sees these values: they are the `Invocation` while it runs.
+These values are not passed to the command. They are stored in the current `Invocation` while it runs.
 """
 
 from __future__ import annotations
@@ -86,7 +86,7 @@ def add_shared_options(verb: str, command: Any) -> None:
         with use_invocation(invocation):
             try:
                 if invocation.dry_run and verb in effects.LOCAL:
-                    _withhold_local(verb, given)
+                    _stop_local_dry_run(verb, given)
                 with translate_value_errors(verb, given.values()):
                     callback(**given)
             except Withheld as withheld:
@@ -157,7 +157,7 @@ def _parse_seconds(text: str) -> int:
     return parse_duration(text)
 
 
-def _withhold_local(verb: str, given: dict[str, Any]) -> None:
+def _stop_local_dry_run(verb: str, given: dict[str, Any]) -> None:
     fields = {
         name: " ".join(map(str, value)) if isinstance(value, list | tuple) else str(value)
         for name, value in given.items()

@@ -1,4 +1,4 @@
-"""Rewrites the values of a command line before a verb sees them, so that nodes of every release read them.
+"""Normalizes argument values before a command receives them, so that nodes of every release accept them.
 
 A parameter whose type is an enum needs no row here. docs/values.md gives the grammar.
 """

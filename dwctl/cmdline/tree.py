@@ -45,7 +45,7 @@ def build_declared_tree(app: typer.Typer) -> Any:
 
 
 def commands(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:
-    """Yields every noun and verb below a command with its words, in the order of the help."""
+    """Yields the full name and object of every group and command below `command`, in help order."""
     for name, inner in list_subcommands(command).items():
         words = f"{path} {name}".lstrip()
         yield words, inner

@@ -35,7 +35,7 @@ VALUES_MAX = 5_000
 Values = Iterable[tuple[str, str]]
 """Words with their descriptions."""
 LEVEL_DEFAULT = 1
-"""On text and JSON level 3 saves little more, at half the speed (docs/adr/0010)."""
+"""The default zstd level. On text and JSON, level 3 saves little more at half the speed (docs/adr/0010)."""
 LEVEL_MAX = 19
 CompressionOption = Annotated[str, typer.Option(help="Compression of stored data: off, zstd, or zstd:LEVEL (1 to 19).")]
 
@@ -55,7 +55,7 @@ def _list_devices(client: AdminClient) -> Values:
     return ((device.id, device.path) for device in reply.devices)
 
 
-def _buckets(client: AdminClient) -> Values:
+def _list_buckets(client: AdminClient) -> Values:
     return (
         (bucket.name, "bucket")
         for bucket in client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
@@ -86,14 +86,14 @@ def _list_settings(client: AdminClient) -> Values:
     return ((setting.name, setting.value) for setting in reply.settings if not setting.scope)
 
 
-def _channels(client: AdminClient) -> Values:
+def _list_channels(client: AdminClient) -> Values:
     reply = client.ask(client.alert_channels.ListAlertChannels, client.alert_channels_pb.ListAlertChannelsRequest())
     return ((channel.name, channel.kind) for channel in reply.channels)
 
 
 ASKING: dict[str, Callable[[AdminClient], Values]] = {
-    "bucket": _buckets,
-    "channel": _channels,
+    "bucket": _list_buckets,
+    "channel": _list_channels,
     "device": _list_devices,
     "group": _list_groups,
     "job": _list_jobs,
@@ -139,7 +139,10 @@ def kinds_of(verb: str, parameter: str) -> tuple[str, ...]:
 
 
 def look_up(kinds: Sequence[str], context: str | None) -> dict[str, str]:
-    """Returns values with descriptions within LIMIT_SECONDS. It never fails: a prompt is no place for errors."""
+    """Returns completion values and their descriptions within LIMIT_SECONDS.
+
+    Errors give an empty result, so that they do not disturb the shell prompt.
+    """
     try:
         if "context" in kinds:
             return {name: path for name, (path, _) in contexts().items()}
@@ -190,11 +193,11 @@ def _refresh(cluster: ClusterContext, kinds: Sequence[str], cache: Path) -> None
         nowhere = os.open(os.devnull, os.O_RDWR)
         for descriptor in (0, 1, 2):  # the shell reads until nobody has its pipe open
             os.dup2(nowhere, descriptor)
-        write_whole(cache, json.dumps(_ask(cluster, kinds)), mode=0o600)
+        write_whole(cache, json.dumps(_fetch_values(cluster, kinds)), mode=0o600)
     os._exit(0)
 
 
-def _ask(cluster: ClusterContext, kinds: Sequence[str]) -> list[tuple[str, str]]:
+def _fetch_values(cluster: ClusterContext, kinds: Sequence[str]) -> list[tuple[str, str]]:
     from dwctl.client import connect
 
     with connect(cluster) as client:

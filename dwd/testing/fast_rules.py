@@ -17,7 +17,7 @@ WINDOW_SECONDS = 30
 
 
 def fast_rules() -> tuple[Rule, ...]:
-    """Returns rules that do not wait. Their signals, thresholds and all else are as shipped."""
+    """Returns the alert rules with short windows and no delays. Signals and thresholds are unchanged."""
     return tuple(
         replace(rule, condition=_shorten_windows(rule.condition), for_seconds=0, clear_seconds=0)
         for rule in all_rules()
@@ -25,10 +25,10 @@ def fast_rules() -> tuple[Rule, ...]:
 
 
 def _shorten_windows(part: T) -> T:
-    """Shortens the window of every query in a condition.
+    """Returns a copy of an alert condition in which query windows are at most WINDOW_SECONDS.
 
-    Anomaly windows are unchanged, because they are the step of the history. So is the window of daemon starts, because
-    a busy machine cannot restart a daemon often enough in a shorter one.
+    Two kinds of window are unchanged. An anomaly's window must match the step of the metric history. The window that
+    counts daemon starts must stay long, because a busy machine cannot restart a daemon often enough in less time.
     """
     if part is STARTS:
         return part

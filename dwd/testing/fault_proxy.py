@@ -21,7 +21,7 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.tcp_proxy import Shaper, forward
 
 POLL_SECONDS = 0.02
-"""How soon a cut that ended is noticed."""
+"""How often a blocked connection checks whether its link has been restored."""
 
 _log = structlog.get_logger("dwd.rpc")
 Link = tuple[NodeId, NodeId]
@@ -78,10 +78,13 @@ class FaultProxy:
         reader, writer = await asyncio.open_connection(sock=accepted)
         with closing(writer):
             host, _, grpc_port = self._directory.address(target).rpartition(":")
-            out, back = partial(self._hold, (self._own, target)), partial(self._hold, (target, self._own))
+            out, back = (
+                partial(self._delay_or_block, (self._own, target)),
+                partial(self._delay_or_block, (target, self._own)),
+            )
             await forward(reader, writer, (host.strip("[]"), port or int(grpc_port)), (Shaper(), out), (Shaper(), back))
 
-    async def _hold(self, link: Link) -> None:
+    async def _delay_or_block(self, link: Link) -> None:
         if (delay := self._delay_seconds(*link)) > 0:
             await asyncio.sleep(delay)
         while self._is_cut(*link):  # noqa: ASYNC110 - rules come from a file, nothing announces them

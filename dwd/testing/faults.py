@@ -161,6 +161,7 @@ class Faults:
 
     @asynccontextmanager
     async def following(self) -> AsyncIterator[None]:
+        """Reloads the rules file whenever it changes, until the block exits."""
         async with Tasks("faults", _log_failure) as tasks:
             _ = tasks.spawn(self.run(), name="rules")
             yield

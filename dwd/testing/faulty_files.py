@@ -41,7 +41,7 @@ class FaultyFiles:
 
     def open(self, path: Path, *, create: bool = False, writable: bool = True) -> File:
         self.check()
-        self._take_descriptor(path)
+        self._require_descriptor(path)
         if writable and self.read_only:
             raise build_erofs_error(f"opening {path}")
         if create and not self.inner.exists(path):
@@ -60,7 +60,7 @@ class FaultyFiles:
 
     def list(self, path: Path) -> list[str]:
         self.check()
-        self._take_descriptor(path)
+        self._require_descriptor(path)
         return self.inner.list(path)
 
     def exists(self, path: Path) -> bool:
@@ -79,7 +79,7 @@ class FaultyFiles:
         self.inner.rename(source, target)
 
     def sync_directory(self, path: Path) -> None:
-        self._take_descriptor(path)
+        self._require_descriptor(path)
         self.step()
         self.inner.sync_directory(path)
 
@@ -90,11 +90,12 @@ class FaultyFiles:
     def is_read_only(self, path: Path) -> bool:
         return self.read_only or self.inner.is_read_only(path)
 
-    def _take_descriptor(self, path: Path) -> None:
+    def _require_descriptor(self, path: Path) -> None:
         if self.lacks_descriptors:
             raise build_shortage_error(errno.EMFILE, f"opening {path}")
 
     def check(self) -> None:
+        """Raises StorageFailed if the simulated machine has stopped."""
         if self.dead:
             raise build_eio_error("the machine stopped")
 

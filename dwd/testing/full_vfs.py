@@ -36,7 +36,8 @@ class _FullVfsFile(apsw.VFSFile):
         self._log = f"{name.filename() if isinstance(name, apsw.URIFilename) else name}-wal"
 
     def xLock(self, level: int) -> None:  # noqa: N802 - SQLite's name
-        """Keeps a closing connection from its last checkpoint, which is what takes this lock in WAL mode.
+        """Takes a file lock, but refuses an exclusive lock while the disk is full. In WAL mode, this prevents the final
+        checkpoint of a closing connection.
 
         On a real disk that checkpoint fails silently. APSW would raise the error of `xWrite` from `close`.
         """

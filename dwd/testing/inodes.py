@@ -25,7 +25,7 @@ class Resize:
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Inode:
-    """`seen` is what reads return, `durable` what the device holds, `unsynced` the changes between them."""
+    """A file's content: `seen` by reads, and `durable` on the device. `unsynced` lists the changes in between."""
 
     seen: bytearray = field(default_factory=bytearray)
     durable: bytearray = field(default_factory=bytearray)

@@ -70,7 +70,10 @@ async def open_machine_server(
 
 
 class _LoggingServer(MachineServer):
-    """Logs its first batch. Tests need that proof, because a daemon whose processes fail applies entries itself."""
+    """A server that logs when it first applies entries.
+
+    Tests need this proof that the shard process works, because the daemon applies entries itself if the process fails.
+    """
 
     _has_applied = False
 

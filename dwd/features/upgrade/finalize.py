@@ -1,6 +1,6 @@
 """The job "upgrade.finalize" raises the active version to that of the running release, and runs its migrations.
 
-    rehearse on copies        left out by force, and where no rows change; if it fails, the cluster is as before
+    rehearse on copies        a dry run, skipped if forced or if no rows change; a failure changes nothing
     raise the active version  from here on the earlier release cannot run the cluster
     migrate rows              at the pace of the argument `rows_per_second`
 
@@ -113,7 +113,7 @@ class FinalizeKind:
             return
         active, job_row = await self._await_automatic_versions(job), await self._context.live_job(job.id)
         by = job_row.asked_by if job_row else ""
-        await self._claim(job, details.number)
+        await self._claim_upgrade(job, details.number)
         if not details.number and active < details.version:
             await self._record_manual_upgrade(job, series_at(active).name, by)
         try:
@@ -141,7 +141,7 @@ class FinalizeKind:
         await self._set_phase(job, Phase.FINALIZING, f"job {job_name(job.id)} was cancelled")
 
     def _list_former_defaults(self, upgrade: Upgrade | None, active: int) -> tuple[SettingEdit, ...]:
-        """Returns the values that must be stored, because a higher active version would change them."""
+        """Returns edits that pin settings to their current defaults, which a higher active version would change."""
         stored = self._context.meta.view.topology()
         version = choose_defaults_version(upgrade, active)
         return tuple(
@@ -180,7 +180,7 @@ class FinalizeKind:
             raise checksum_changed(str(changed.description), "the migration history of a group")
         return statuses
 
-    async def _claim(self, job: RunningJob, number: int) -> None:
+    async def _claim_upgrade(self, job: RunningJob, number: int) -> None:
         """Assigns the upgrade to this job, which prevents a rollback until the job ends."""
         rolls = [row.job for row in self._context.meta.view.live_jobs() if row.kind == ROLL]
         if rolls and not number and job.step_name == RAISE:
@@ -215,7 +215,7 @@ class FinalizeKind:
         await self._store.open(job, upgrade)
 
     async def _set_phase(self, job: RunningJob, phase: Phase, reason: str = "") -> None:
-        """Changes the upgrade if this job holds it."""
+        """Sets the upgrade's phase, but only while this job is the one finalizing the upgrade."""
 
         def change(old: Upgrade) -> Upgrade:
             held = old.job == job.id and old.phase is Phase.FINALIZING

@@ -33,7 +33,10 @@ RUN_SECONDS = 300.0
 _INHERITED_VARIABLES = ("PATH", "HOME", "LANG", "USER")
 """The variables that the hook inherits. Others may hold secrets or the daemon's systemd socket."""
 _SAFE_ARGUMENT = re.compile(r"[\w:][\w.:%-]*", re.ASCII)
-"""A node chooses its own name and address. A hook may pass them to ssh, which reads options and runs a shell."""
+"""Matches arguments that are safe to pass to a hook.
+
+A node chooses its own name and address, and a hook may pass them to ssh, which parses options and runs a shell.
+"""
 
 _log = structlog.get_logger("dwd.upgrade")
 
@@ -74,9 +77,9 @@ class HookSwitcher:
             raise _make_hook_error(f"exited with status {code}")
 
     async def _run(self, *words: str, expires: int) -> tuple[int, str]:
-        """Returns the exit code and the end of the output.
+        """Runs the hook, and returns its exit code and the end of its output.
 
-        A runner that stops leaves the program running: the program may have stopped this daemon and must restart it.
+        If the job runner stops, the hook keeps running: the hook may have stopped this daemon and must restart it.
         """
         environment = {name: os.environ[name] for name in _INHERITED_VARIABLES if name in os.environ}
         environment["SWITCH_EXPIRES"] = str(expires)

@@ -49,7 +49,11 @@ PATIENCE_SECONDS = 420.0
 """A stage fails after this long without progress. It covers a drain and the supervisor's start timeout."""
 CRASHES_MAX = 3
 HOOK_TRIES_MAX = 10
-"""A hook may kill the calling daemon without switching anything. Each new runner would then restart the timeout."""
+"""Limits the hook attempts per node.
+
+A hook may kill the calling daemon without switching anything. Each new job runner restarts the timeout, so the timeout
+alone would never end that loop.
+"""
 NODES_A_SECOND = 50
 """Each poll queries every node, so a large cluster is polled less often."""
 POLL_SECONDS, POLL_SECONDS_MAX = 0.5, 10.0
@@ -80,7 +84,7 @@ def poll_seconds(snapshot: ClusterSnapshot, waited_seconds: float) -> float:
 
 @dataclass(slots=True, kw_only=True)
 class _Waiting:
-    """What this runner knows of a node in its current stage. A new runner starts without it."""
+    """The in-memory wait state of a node in its current stage. It is lost when another runner takes over the job."""
 
     since: float
     counted: bool = False
@@ -90,9 +94,10 @@ class _Waiting:
 
 
 class NodeUpgrader:
-    """Switches nodes for one runner, in one direction. With `heals`, a node is done only once redundancy is restored.
+    """Upgrades or rolls back nodes for one job runner.
 
-    `holdup` returns why a wave may not stop now. It is called again at the last moment: another node may have failed.
+    With `heals`, a node is done only once redundancy is restored. `holdup` returns why a wave (the nodes that restart
+    together) may not stop now. It is called again just before each switch, because another node may have failed.
     """
 
     def __init__(
@@ -106,7 +111,7 @@ class NodeUpgrader:
         self.release = upgrade.source if back else upgrade.order.target
 
     async def read_node_upgrades(self) -> dict[str, NodeUpgrade]:
-        """Returns the node upgrades in this direction, keyed by node name."""
+        """Returns each node's progress in the upgrade, or in the rollback if `back` is set, keyed by node name."""
         return {
             progress.node: progress
             for progress in await self._context.store.list_node_upgrades(self._upgrade.number)
@@ -114,7 +119,10 @@ class NodeUpgrader:
         }
 
     async def begin(self, wave: Sequence[NodeSnapshot], *, short: int) -> None:
-        """Starts a wave. A node that is down, or already runs the release, skips the handover."""
+        """Starts switching a set of nodes. `short` is the number of blocks that already lack fragments.
+
+        A node that is down, or already runs the release, skips the handover of its leaderships and clients.
+        """
         now_ms = self._clock.unix_ms()
         for node in wave:
             installation = await self._read_installation(node)
@@ -130,7 +138,7 @@ class NodeUpgrader:
                 crashes_before=installation.crashes if installation and is_again else None,
                 short_before=short,
             )
-            await self._note(passage)
+            await self._save_progress(passage)
 
     async def finish(self, passages: Sequence[NodeUpgrade]) -> None:
         """Waits until each node is done, has failed or was removed."""
@@ -149,7 +157,7 @@ class NodeUpgrader:
                 await self._job.wait(poll_seconds(snapshot, in_stage_ms / 1000))
 
     async def fail(self, passage: NodeUpgrade, reason: str) -> NodeUpgrade:
-        return await self._enter(passage, Stage.FAILED, reason)
+        return await self._enter_stage(passage, Stage.FAILED, reason)
 
     async def describe_later_crash(self, passage: NodeUpgrade, node: NodeSnapshot) -> str:
         """Describes how an upgraded node has crashed on its new release, or returns an empty string."""
@@ -169,18 +177,19 @@ class NodeUpgrader:
             await self._context.cluster.hand_over(self._job, going)
             await self._job.wait(max(0.0, leave_deadline - self._clock.monotonic()))
         return [
-            await self._enter(passage, Stage.SWITCHING) if passage.node in names else passage for passage in passages
+            await self._enter_stage(passage, Stage.SWITCHING) if passage.node in names else passage
+            for passage in passages
         ]
 
     async def _advance(self, passage: NodeUpgrade, snapshot: ClusterSnapshot) -> tuple[NodeUpgrade, str]:
-        """Returns the updated node upgrade, and what it waits for if its stage did not change."""
+        """Moves a node to its next stage if possible. Returns its progress, and what it is waiting for, if anything."""
         node, now = snapshot.nodes[passage.node], self._clock.monotonic()
         waiting = self._waiting.setdefault((node.name, passage.stage), _Waiting(since=now))
         installation = await self._read_installation(node)
         if fault := _find_fault(passage, installation):
             return await self.fail(passage, fault), ""
         if passage.stage is Stage.SWITCHING:
-            blocker, is_permanent = await self._switch(passage, snapshot, installation, waiting)
+            blocker, is_permanent = await self._request_switch(passage, snapshot, installation, waiting)
             if is_permanent:
                 return await self.fail(passage, blocker), ""
         else:
@@ -191,10 +200,13 @@ class NodeUpgrader:
             return await self.fail(passage, f"timed out after {format_duration(PATIENCE_SECONDS)}: {blocker}"), ""
         return passage, blocker
 
-    async def _switch(
+    async def _request_switch(
         self, passage: NodeUpgrade, snapshot: ClusterSnapshot, installation: Installation | None, waiting: _Waiting
     ) -> tuple[str, bool]:
-        """Returns why the node does not run the release, and whether that is permanent."""
+        """Requests the node's switch to the release, once that is safe.
+
+        Returns why the node does not run the release yet, and whether that reason is permanent.
+        """
         node = snapshot.nodes[passage.node]
         chosen = node.release if installation is None else str(installation.active)
         if chosen == self.release == node.release and (installation is None or installation.running):
@@ -225,7 +237,7 @@ class NodeUpgrader:
             raise LeaseLost(FENCED, f"job {job_name(self._job.id)} no longer runs on this node")
 
     async def _count_try(self, passage: NodeUpgrade, waiting: _Waiting) -> tuple[str, bool]:
-        """Records one hook attempt, and returns the same pair as `_switch`.
+        """Records one hook attempt, and returns the same pair as `_request_switch`.
 
         The switch request waits for the next poll, because a node may fail during this write.
         """
@@ -234,17 +246,17 @@ class NodeUpgrader:
                 f"the job was interrupted {passage.tries} times before the switch; check whether the hook stops "
                 "its caller"
             ), True
-        await self._note(replace(passage, tries=passage.tries + 1))
+        await self._save_progress(replace(passage, tries=passage.tries + 1))
         waiting.counted = True
         return f"the hook has not switched {passage.node} yet", False
 
     def _find_blocker(self, passage: NodeUpgrade, snapshot: ClusterSnapshot, waiting: _Waiting) -> str:
         if passage.stage is Stage.HEALING:
-            self._note_progress(waiting, snapshot.short)
+            self._reset_timeout_on_progress(waiting, snapshot.short)
             return explain_pending_repair(snapshot, passage.short_before) if self._heals else ""
         node = snapshot.nodes[passage.node]
         waiting.marks = snapshot.commits() | waiting.marks
-        self._note_progress(waiting, _count_entries_left(node, waiting.marks))
+        self._reset_timeout_on_progress(waiting, _count_entries_left(node, waiting.marks))
         return explain_not_caught_up(snapshot, node, waiting.marks)
 
     async def _enter_next_stage(self, passage: NodeUpgrade, snapshot: ClusterSnapshot) -> NodeUpgrade:
@@ -254,13 +266,13 @@ class NodeUpgrader:
             self._waiting[node.name, Stage.CATCHING_UP] = _Waiting(
                 since=self._clock.monotonic(), marks=snapshot.commits()
             )
-            return await self._enter(passage, Stage.CATCHING_UP)
+            return await self._enter_stage(passage, Stage.CATCHING_UP)
         if passage.stage is Stage.CATCHING_UP:
             await withdraw_restart_notices(self._context, self._job, node=node.row.node)
-            return await self._enter(passage, Stage.HEALING)
-        return await self._enter(passage, Stage.DONE)
+            return await self._enter_stage(passage, Stage.HEALING)
+        return await self._enter_stage(passage, Stage.DONE)
 
-    def _note_progress(self, waiting: _Waiting, left: int | None) -> None:
+    def _reset_timeout_on_progress(self, waiting: _Waiting, left: int | None) -> None:
         if left is not None and (waiting.least_left is None or left < waiting.least_left):
             waiting.least_left, waiting.since = left, self._clock.monotonic()
 
@@ -272,15 +284,15 @@ class NodeUpgrader:
             return await self._switcher.look(node.row)
         return None
 
-    async def _enter(self, passage: NodeUpgrade, stage: Stage, reason: str = "") -> NodeUpgrade:
-        entered = await self._note(passage.with_stage(stage, self._clock.unix_ms(), reason))
+    async def _enter_stage(self, passage: NodeUpgrade, stage: Stage, reason: str = "") -> NodeUpgrade:
+        entered = await self._save_progress(passage.with_stage(stage, self._clock.unix_ms(), reason))
         if passage.under_way:
             _STAGE_SECONDS.record(entered.took_ms[passage.stage] / 1000, stage=passage.stage.name.lower())
         if not entered.under_way:
             _NODES.add(outcome=stage.value)
         return entered
 
-    async def _note(self, passage: NodeUpgrade) -> NodeUpgrade:
+    async def _save_progress(self, passage: NodeUpgrade) -> NodeUpgrade:
         passage = replace(passage, job=self._job.id)
         await self._context.store.note(self._job, self._upgrade.number, passage)
         return passage

@@ -33,7 +33,7 @@ class Switcher(Protocol):
     """
 
     def sequence(self, nodes: Sequence[NodeRow], *, back: bool) -> tuple[NodeRow, ...] | None:
-        """Returns the only order in which it can switch the nodes, or None where any order will do."""
+        """Returns the order in which the nodes must be switched, or None if any order works."""
         ...
 
     async def look(self, node: NodeRow) -> Installation | None:

@@ -22,7 +22,10 @@ class Copy(RecordCopy, Protocol):
 
 
 class PostUpgradeWorker:
-    """Worker "upgrade.tend", on every node. It makes no calls unless the local control replica shows work."""
+    """The worker "upgrade.tend", which starts automatic finalization.
+
+    It runs on every node, but makes no calls unless the local control replica shows that finalization is due.
+    """
 
     name = "upgrade.tend"
     idle_seconds = 5.0
@@ -47,7 +50,10 @@ class PostUpgradeWorker:
         )
 
     async def _finalize(self, upgrade: Upgrade) -> None:
-        """Tries to start the finalize job until its plan is accepted. If it fails or is cancelled, operators decide."""
+        """Starts the finalize job. A refusal is recorded, and the worker tries again later.
+
+        A job that started is never restarted: if it fails or is canceled, an operator decides what to do.
+        """
         by, deadline = f"{upgrade.by} (auto-finalize)", self._context.clock.monotonic() + START_SECONDS
         try:
             job, _ = await self._jobs.start(FINALIZE, {}, asked_by=by, deadline=deadline)

@@ -34,7 +34,7 @@ from dwd.runtime.concurrency import for_each_concurrent
 
 SOURCE_SECONDS = 30.0
 RELEASE_SECONDS = EXAMINE_SECONDS + SOURCE_SECONDS
-"""The new release opens an image of each node's data in this time."""
+"""The timeout for the check in which the new release opens a snapshot of each node's data."""
 PREFLIGHT_SECONDS = SOURCE_SECONDS + RELEASE_SECONDS
 """The time limit for all checks together."""
 AGAIN_SECONDS = 2.0
@@ -85,7 +85,7 @@ class Preflight:
         return tuple(results[check] for check in Check)
 
     async def _read_status(self) -> tuple[list[Daemon], list[Credential]]:
-        """Asks a second time if a node is silent, because a busy node can miss one short deadline."""
+        """Reads the daemons' status. Retries once if a node is silent, since a busy node can miss a short deadline."""
         daemons, credentials = await self._vitals.status()
         if all(daemon.up for daemon in daemons):
             return daemons, credentials
@@ -108,10 +108,10 @@ class Preflight:
     async def _check_disks(self, rows: Sequence[NodeRow]) -> list[PreflightResult]:
         disks: dict[str, tuple[Disk, ...]] = dict.fromkeys((row.name for row in rows), ())
 
-        async def ask(row: NodeRow) -> None:
+        async def fetch_disks(row: NodeRow) -> None:
             disks[row.name] = await self._vitals.disks(row.node)
 
-        await for_each_concurrent(rows, ask, at_once=ASKED_AT_ONCE)
+        await for_each_concurrent(rows, fetch_disks, at_once=ASKED_AT_ONCE)
         return [checks.check_disk_space(disks)]
 
     async def _check_backups(self) -> list[PreflightResult]:
@@ -144,7 +144,7 @@ async def inspect_nodes(
     turns = asyncio.Semaphore(math.ceil(len(rows) / ROUNDS))
     latest = asyncio.get_running_loop().time() + TURN_SECONDS
 
-    async def visit(row: NodeRow) -> None:
+    async def inspect_in_turn(row: NodeRow) -> None:
         if fetches:
             inspections[row.name] = await _inspect_fetching_node(row, target, switcher)
             return
@@ -154,7 +154,7 @@ async def inspect_nodes(
         inspections[row.name] = await _inspect_node(row, target, switcher)
         turns.release()
 
-    await for_each_concurrent(rows, visit, at_once=ASKED_AT_ONCE)
+    await for_each_concurrent(rows, inspect_in_turn, at_once=ASKED_AT_ONCE)
     return [inspections[row.name] for row in rows]
 
 

@@ -98,16 +98,16 @@ class RollKind:
             phase=Phase.CANARY,
             canary=choose_canary(snapshot, spec.target, wanted=wanted, sequence=sequence),
         )
-        return self._plan(upgrade, snapshot, warnings)
+        return self._build_plan(upgrade, snapshot, warnings)
 
     async def run(self, job: RunningJob) -> None:
         if job.step_name == OPEN:
-            await self._open(job)
+            await self._open_upgrade(job)
             return
         async with abort.stop_on_error(self._context, job):
             upgrade = await abort.load_owned_upgrade(self._context, job)
             if not upgrade.going_back:
-                if (failure := await self._step(job, upgrade)) is None:
+                if (failure := await self._run_step(job, upgrade)) is None:
                     return
                 if not failure.ours or (upgrade.soaked and upgrade.order.on_failure is OnFailure.STOP):
                     raise await abort.stop(self._context, job, upgrade, failure.reason)
@@ -124,7 +124,7 @@ class RollKind:
     async def cancelled(self, job: RunningJob) -> None:
         await abort.handle_cancellation(self._context, job)
 
-    async def _step(self, job: RunningJob, upgrade: Upgrade) -> RolloutFailure | None:
+    async def _run_step(self, job: RunningJob, upgrade: Upgrade) -> RolloutFailure | None:
         rollout = Rollout(self._context, job, upgrade)
         if job.step_name == WAVES:
             if upgrade.phase is Phase.ROLLING:
@@ -136,10 +136,10 @@ class RollKind:
         if upgrade.soaked:
             return None
         return await (
-            rollout.run(only=upgrade.canary) if job.step_name == CANARY else self._soak(job, upgrade, rollout)
+            rollout.run(only=upgrade.canary) if job.step_name == CANARY else self._soak_canary(job, upgrade, rollout)
         )
 
-    async def _soak(self, job: RunningJob, upgrade: Upgrade, rollout: Rollout) -> RolloutFailure | None:
+    async def _soak_canary(self, job: RunningJob, upgrade: Upgrade, rollout: Rollout) -> RolloutFailure | None:
         # An earlier runner may have found the canary at fault, and died before it turned back.
         if failure := await rollout.read_failure():
             return failure
@@ -149,7 +149,7 @@ class RollKind:
         await abort.save_upgrade(self._context, job, replace(upgrade, phase=Phase.ROLLING, soaked=verdict.text))
         return None
 
-    async def _open(self, job: RunningJob) -> None:
+    async def _open_upgrade(self, job: RunningJob) -> None:
         planned, now = from_json(Upgrade, job.plan.details), self._context.clock.unix_ms() // 1000
         minute = now // MINUTE * MINUTE
         if not planned.number:
@@ -201,9 +201,9 @@ class RollKind:
         if not halted or upgrade.going_back or await self._context.live_job(upgrade.job):
             message = f"the upgrade to {upgrade.order.target} is not stopped, so it cannot be resumed"
             raise Conflict("upgrade.not_stopped", message, hint="see `dwctl upgrade status`")
-        return self._plan(upgrade, snapshot, ())
+        return self._build_plan(upgrade, snapshot, ())
 
-    def _plan(self, upgrade: Upgrade, snapshot: ClusterSnapshot, warnings: tuple[str, ...]) -> JobPlan:
+    def _build_plan(self, upgrade: Upgrade, snapshot: ClusterSnapshot, warnings: tuple[str, ...]) -> JobPlan:
         spec = upgrade.order
         waves = forecast_waves(
             snapshot,
@@ -284,7 +284,7 @@ class SoakResult:
 
 
 class Soak:
-    """Monitors the canary for one job runner."""
+    """Runs the soak test: monitors the canary node for faults before other nodes are upgraded."""
 
     def __init__(self, context: UpgradeContext, job: RunningJob, upgrade: Upgrade) -> None:
         self._cluster, self._clock, self._job, self._upgrade = context.cluster, context.clock, job, upgrade

@@ -35,7 +35,7 @@ from dwd.runtime.concurrency import for_each_concurrent
 TAKE_OVER, LOWER, WAVES = "take the upgrade over", "lower the active version", "roll back"
 ASKED_AT_ONCE = 64
 CHECK_SECONDS = 4.0
-"""The status waits this long for the plan of a rollback. It must also work while the cluster is broken."""
+"""How long a status request waits for the rollback plan. The status must work even if the cluster is broken."""
 UNCHECKED = "unknown: the checks did not finish; run `dwctl upgrade rollback --dry-run`"
 
 
@@ -133,9 +133,10 @@ class RollbackKind:
         await self._store.change(details.number, change, fence=job.fence)
 
     async def _plan_lowering(self, upgrade: Upgrade) -> tuple[str, ...]:
-        """Returns what lowering the version does. Raises SafetyRefused where it cannot be done.
+        """Describes the effects of lowering the active version. Raises SafetyRefused if it cannot be lowered.
 
-        A node on a third release is not taken back, and one of a later series could not even start afterwards.
+        Every node must run the upgrade's source or target release. Any other node would not be rolled back, and a node
+        of a later series could not even start afterwards.
         """
         if others := await self._list_nodes_on_third_release(upgrade):
             message = (
@@ -166,12 +167,12 @@ class RollbackKind:
         switcher, source = self._context.switcher(Method.SLOTS), Release.parse(upgrade.source)
         has_source: dict[str, bool] = {}
 
-        async def ask(row: NodeRow) -> None:
+        async def check_node(row: NodeRow) -> None:
             with suppress(DwError):  # a rollback is often wanted because a node is silent
                 if (installation := await switcher.look(row)) is not None:
                     has_source[row.name] = source in installation.installed
 
-        await for_each_concurrent(self._context.meta.view.topology().nodes, ask, at_once=ASKED_AT_ONCE)
+        await for_each_concurrent(self._context.meta.view.topology().nodes, check_node, at_once=ASKED_AT_ONCE)
         if not has_source:
             hint = "start the nodes with `dwd slot run` (see `dwctl help install-a-release-in-a-slot`)"
             raise SafetyRefused(
@@ -185,7 +186,10 @@ class RollbackKind:
 
 
 async def describe_obstacle(jobs: JobStore) -> str:
-    """Plans a rollback for the status. Returns why it is refused or cannot be checked, or nothing if it could start."""
+    """Returns why a rollback is refused or cannot be checked, or an empty string if it could start.
+
+    It finds out by planning the rollback. The upgrade status shows the result.
+    """
     try:
         async with asyncio.timeout(CHECK_SECONDS):
             await jobs.plan(ROLLBACK, {}, force=False)

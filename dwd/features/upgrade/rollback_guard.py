@@ -24,7 +24,7 @@ class RollbackGuard:
     dr: DrContext
 
     async def way_back(self, version: int) -> tuple[str, ...]:
-        """Returns the lines of the plan. Raises SafetyRefused with everything that blocks the rollback."""
+        """Describes a rollback to `version`. Raises SafetyRefused with everything that blocks the rollback."""
         lines, refusals = list(await self.migrations.way_back(version)), dict[str, str]()
         for check in (check for kind in await load_kinds() for check in kind.rollback_checks):
             if version < check.version and (names := await check.find(self.dr)):
@@ -38,6 +38,7 @@ class RollbackGuard:
         return tuple(lines)
 
     async def go_back(self, job: RunningJob, version: int) -> None:
+        """Checks that a rollback is possible, reverts to `version`, and removes data that the version cannot handle."""
         await self.way_back(version)
         if version < attempts.VERSION <= self.dr.meta.version(CONTROL_GROUP):
             await attempts.end_all(self.dr)

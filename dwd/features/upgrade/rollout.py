@@ -36,7 +36,7 @@ class RolloutFailure:
 
 
 class Rollout:
-    """One runner's rollout in one direction. A forced rollback continues even if writes or redundancy suffer."""
+    """Upgrades or rolls back the nodes in waves. A forced rollback continues even if writes or redundancy suffer."""
 
     straggler = None
     """Always None. Programs written against 1.2 may read it."""
@@ -135,7 +135,7 @@ class Rollout:
     def _list_pending(
         self, snapshot: ClusterSnapshot, passages: Mapping[str, NodeUpgrade], forward: Mapping[str, NodeUpgrade]
     ) -> set[str]:
-        """Returns the nodes still to switch. A node that an operator put on a third release is not rolled back."""
+        """Returns the nodes still to switch. A rollback skips nodes that run neither the source nor the target."""
         left = {name for name in snapshot.nodes if name not in passages or passages[name].stage is not Stage.DONE}
         if not self._back:
             return left | {name for name, node in snapshot.nodes.items() if node.release == self._upgrade.source}
@@ -183,7 +183,10 @@ class Rollout:
         return why and f"cannot restart {first_few(sorted(names))}: {why}"
 
     async def _has_failed(self, names: Collection[str]) -> bool:
-        """Detects a failed node, so that the rollout does not wait for a repair which that node blocks."""
+        """Returns whether any named node began its upgrade without completing it.
+
+        The rollout must not wait for a repair that such a node blocks.
+        """
         return any(
             passage.stage is not Stage.DONE
             for name, passage in (await self._read_forward_upgrades()).items()

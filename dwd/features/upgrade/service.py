@@ -31,7 +31,10 @@ class UpgradeService:
         self.store, self.method, self.findings = context.store, context.method, findings
 
     async def job(self) -> JobRow | None:
-        """Returns the live job that holds the upgrade, or else one that has yet to take it or needs none."""
+        """Returns the live job that owns the newest upgrade, or else any other live upgrade job.
+
+        The other job may not have claimed the upgrade yet, or may need no upgrade record.
+        """
         upgrade, other = await self.store.newest(), job_of(self._context.meta.view.live_jobs())
         if upgrade is not None and (row := await self._context.live_job(upgrade.job)) is not None:
             return row

@@ -13,11 +13,11 @@ from dwd.net.rpc.server import RpcServer
 
 
 async def start(context: FeatureContext) -> None:
-    async def answer(asker: Region, request: object) -> object:
+    async def handle_request(asker: Region, request: object) -> object:
         return await (await context.build("dwd.features.upgrade.wiring:region_agent")).answer(asker, request)
 
     for kind in REQUESTS:
-        context.regions.links.serve(kind, answer)
+        context.regions.links.serve(kind, handle_request)
     databases, scratch, clock = context.get(Databases), context.paths.scratch, context.clock
     local = LocalMigrations(host=context.host, databases=databases, files=context.files, scratch=scratch, clock=clock)
     context.get(RpcServer).add(MigratingService(local).register)

@@ -70,18 +70,18 @@ def upgrade_service(context: FeatureContext) -> UpgradeService:
     upgrades, vitals = _get_upgrade_context(context), GrpcVitals(context.node, context.channels)
     preflight = Preflight(survey=context.get(LocalContext).assessor.survey, dr=dr_context(context), vitals=vitals)
 
-    async def findings(spec: UpgradeSpec) -> tuple[PreflightResult, ...]:
+    async def run_preflight(spec: UpgradeSpec) -> tuple[PreflightResult, ...]:
         versions, *others = await preflight.run_checks(spec, upgrades.switcher(spec.method))
         return (await region_agent(context).check_region_versions(versions, Release.parse(spec.target)), *others)
 
     nodes = GrpcMigrating(context.channels)
     migrations = MigrationEngine(meta=context.meta, nodes=nodes, clock=context.clock, offline=OFFLINE.descriptions)
-    return UpgradeService(upgrades, jobs=context.jobs, findings=findings, migrations=migrations)
+    return UpgradeService(upgrades, jobs=context.jobs, findings=run_preflight, migrations=migrations)
 
 
 @per_node
 def region_agent(context: FeatureContext) -> RegionAgent:
-    async def misses(since: int) -> str:
+    async def describe_missed_slos(since: int) -> str:
         return describe_breach(await _get_upgrade_context(context).cluster.burns(since))
 
     return RegionAgent(
@@ -89,7 +89,7 @@ def region_agent(context: FeatureContext) -> RegionAgent:
         links=context.regions.links,
         federation=context.meta.view.federation,
         jobs=context.jobs,
-        misses=misses,
+        misses=describe_missed_slos,
         series=partial(_get_active_series, context),
         clock=context.clock,
     )
@@ -105,7 +105,7 @@ def _get_upgrade_context(context: FeatureContext) -> UpgradeContext:
     if context.get(Kubernetes).stateful_set:
         switchers[Method.KUBERNETES] = lazy.load_now("dwd.features.upgrade.kubernetes.wiring:switcher")(context)
 
-    def switcher(method: Method) -> Switcher:
+    def get_switcher(method: Method) -> Switcher:
         if method not in switchers:
             message = f"node {context.node_name} is not configured for method {method.value!r}"
             raise InvalidArgument(
@@ -120,7 +120,7 @@ def _get_upgrade_context(context: FeatureContext) -> UpgradeContext:
         store=UpgradeStore(context.meta, context.clock),
         cluster=LiveCluster(assessor=failover.assessor, handing=failover.handing, channels=channels, history=history),
         method=next(reversed(switchers)),
-        switcher=switcher,
+        switcher=get_switcher,
     )
 
 

@@ -44,7 +44,10 @@ def write_key(path: Path) -> str:
 
 
 async def build(dump: Path, out: Path, *, key_file: Path, nvd: Nvd | None, now_unix_ms: int) -> Built:
-    """Replaces `out` only with a complete database. Raises InvalidArgument, Unavailable, StorageFailed."""
+    """Builds a signed database from an OSV dump and, optionally, NVD.
+
+    Replaces `out` only once the database is complete. Raises InvalidArgument, Unavailable, StorageFailed.
+    """
     key = read_signing_key(key_file, keygen="dwctl security advisories keygen")
     advisories, as_of_unix_ms = await asyncio.to_thread(_read_dump, dump, now_unix_ms)
     products = list(PRODUCTS.values()) if nvd else []

@@ -1,4 +1,4 @@
-"""Lists what this process runs on: the Python packages that it can import, and the native libraries in and below them.
+"""Lists this process's Python packages, the native libraries that they bundle, and the system libraries.
 
 Hazard: a native library is listed only if it tells its version. Those inside grpcio and pyeclib do not.
 """

@@ -20,7 +20,7 @@ class LocalScan:
         self._latest: Callable[[], NodeScan | None] | None = None
 
     async def components(self) -> tuple[Component, ...]:
-        """Lists the components once. An update on disk fixes nothing until the daemon restarts."""
+        """Returns the installed components, cached because an update on disk takes effect only after a restart."""
         self._components = self._components or await asyncio.to_thread(list_installed_components)
         return self._components
 

@@ -18,10 +18,10 @@ from dwd.features.vulnerabilities.watch import Plan, ScanWatch
 def cluster_scans(context: FeatureContext) -> ClusterScans:
     view, own = context.meta.view, LocalScan(context.node_name)
 
-    def others() -> dict[NodeId, str]:
+    def list_other_nodes() -> dict[NodeId, str]:
         return {row.node: row.name for row in view.topology().nodes if row.node != context.node}
 
-    return ClusterScans(own, others=others, channels=context.channels, clock=context.clock)
+    return ClusterScans(own, others=list_other_nodes, channels=context.channels, clock=context.clock)
 
 
 def scan_worker(context: FeatureContext) -> ScanWatch:

@@ -138,7 +138,7 @@ def _compute_error_rate(served: Sequence[Served]) -> float:
 
 
 def _pair_latencies(served: Sequence[Served], canary: str) -> list[tuple[str, float, float]]:
-    """Returns each operation that can be compared, with the seconds of the canary and of its slowest peer."""
+    """Returns (operation, canary's seconds, slowest peer's seconds) for each operation with enough requests."""
     own: dict[str, float] = {}
     peers: dict[str, float] = {}
     for stats in served:

@@ -14,7 +14,10 @@ TOKEN_MINUTES = 5
 
 
 class JoinTokenIssuer:
-    """A worker that polls only on the control group's leader, so the API server's load is the same for any cluster."""
+    """A worker that answers token requests.
+
+    Only the control group's leader polls, so the load on the API server does not grow with the cluster.
+    """
 
     name = "kubernetes.usher"
     idle_seconds = 5.0

@@ -16,7 +16,7 @@ class ApiServer(Protocol):
     async def get(self, resource: Resource, name: str) -> Document: ...
 
     async def patch(self, resource: Resource, name: str, changes: Document) -> Document:
-        """Applies a strategic merge patch. One that names a `resourceVersion` applies only to that version."""
+        """Applies a strategic merge patch. A patch that names a `resourceVersion` applies only to that version."""
         ...
 
     async def delete(self, resource: Resource, name: str, *, uid: str) -> None:

@@ -31,15 +31,18 @@ class KubernetesSwitcher:
         self._clock = clock
 
     def sequence(self, nodes: Sequence[NodeRow], *, back: bool) -> tuple[NodeRow, ...] | None:
+        """Returns the nodes from the highest pod ordinal down, or None for a rollback, which may use any order."""
         ordered = sorted(nodes, key=self._parse_ordinal, reverse=True)
         return None if back else tuple(ordered)
 
     async def look(self, node: NodeRow) -> Installation | None:
+        """Returns the release and state of the node's pod, or None if the pod does not exist."""
         ordinal = self._parse_ordinal(node)
         stateful_set, pod = await self._read_stateful_set(), await self._read_pod(ordinal)
         return None if pod is None else switch_plan.installation(stateful_set, pod, ordinal)
 
     async def examine(self, node: NodeRow, release: Release) -> Fitness:
+        """Checks in an ephemeral container whether the release could run in the node's pod."""
         self._parse_ordinal(node)
         image = (await self._read_stateful_set()).image(release)
         async with _limit_time(EXAMINE_SECONDS, f"{image} has not reported from pod {node.name} yet"):
@@ -68,7 +71,7 @@ class KubernetesSwitcher:
                 await asyncio.sleep(POLL_SECONDS)
 
     async def _try_switch(self, ordinal: int, release: Release, confirm: Confirm) -> bool:
-        """Attempts the switch once, and returns whether the controller can complete it from here."""
+        """Attempts the switch once, and returns whether the StatefulSet controller can now finish it unaided."""
         stateful_set = await self._read_stateful_set()
         pods = {number: pod for number in range(stateful_set.replicas) if (pod := await self._read_pod(number))}
         plan = switch_plan.plan_switch(stateful_set, pods, ordinal, release)

@@ -39,11 +39,14 @@ ASKED_AT_ONCE = 32
 ROWS_PER_SECOND = 30_000
 """The default migration rate. The verification pass uses a fifth of it."""
 BATCH_ROWS = 250
-"""A client's command waits for one batch at most. This many rows cost about as much as three small writes."""
+"""The initial number of rows per batch, which costs about as much as three small writes.
+
+A client's command waits for at most one batch.
+"""
 BATCH_ROWS_MAX = 1_000
 """Batches grow up to this size to keep the rate when commits are slow. Beyond it, the migration slows down."""
 OVERLOADED_SECONDS = 0.2
-"""A slower commit indicates an overloaded node, so batches shrink again in favor of clients."""
+"""A commit that takes longer than this indicates an overloaded node, so batches shrink in favor of clients."""
 BATCHES_PER_SECOND_MIN = 10
 
 Walked = Callable[[int], Awaitable[None]]
@@ -83,14 +86,14 @@ class MigrationEngine:
         """Returns the migration history of every group."""
         for _ in range(SURVEYS_MAX):
             with suppress(WrongShard):
-                return {group: await self.ledger(group) for group in self._list_groups(await self._topology())}
+                return {group: await self.ledger(group) for group in self._list_groups(await self._read_topology())}
         raise Unavailable("migration.shards_change", "a shard is being split or merged", hint="retry in a few seconds")
 
     async def survey(self) -> list[MigrationStatus]:
         """Returns the progress of each group migration that this binary knows."""
         ledgers = await self.ledgers()
         return [
-            migration_status(migration.description, ledgers, await self._sizes(migration, ledgers))
+            migration_status(migration.description, ledgers, await self._count_rows_by_group(migration, ledgers))
             for migration in self._known.migrations
         ]
 
@@ -98,8 +101,10 @@ class MigrationEngine:
         """Dry-runs the pending migrations on a copy of each group, on a follower if possible."""
         ledgers, groups = await self.ledgers(), set[GroupId]()
         for migration in self._known.migrations:
-            groups.update(group for group, size in (await self._sizes(migration, ledgers)).items() if size)
-        versions = await self._query_versions(await self._topology()) if groups else {}
+            groups.update(
+                group for group, size in (await self._count_rows_by_group(migration, ledgers)).items() if size
+            )
+        versions = await self._query_versions(await self._read_topology()) if groups else {}
         outcomes = dict[GroupId, DryRunResult]()
         for group in sorted(groups):
             if job is not None:
@@ -119,7 +124,7 @@ class MigrationEngine:
 
     async def require_ready(self) -> None:
         """Raises unless every node runs a binary with exactly these migrations, and the settings allow them."""
-        topology = await self._topology()
+        topology = await self._read_topology()
         if (limit := VERSION_MAX.of(topology)) is not None and limit < self.newest:
             message = f"setting {VERSION_MAX.name} pins the cluster at version {limit}"
             raise SafetyRefused("migration.held_back", message, hint=f"run `dwctl settings unset {VERSION_MAX.name}`")
@@ -194,7 +199,7 @@ class MigrationEngine:
         while True:
             if await self._migrate_groups(job, walker, version, lambda _: job.report()):
                 marks.clear()
-            if not (blocker := await self._cut_logs(version, marks)):
+            if not (blocker := await self._truncate_logs(version, marks)):
                 return
             await job.report(blocker=blocker)
             await job.wait(LOOK_SECONDS)
@@ -208,7 +213,7 @@ class MigrationEngine:
         """
         any_moved = False
         while True:
-            topology, moved = await self._topology(), False
+            topology, moved = await self._read_topology(), False
             for group in self._list_groups(topology):
                 try:
                     if topology.shard_map.resharding_of(group) is None:
@@ -224,13 +229,13 @@ class MigrationEngine:
                 )
                 await job.wait(LOOK_SECONDS)
 
-    async def _cut_logs(self, version: int, marks: dict[GroupId, LogIndex]) -> str:
+    async def _truncate_logs(self, version: int, marks: dict[GroupId, LogIndex]) -> str:
         """Truncates the Raft logs on all nodes. Returns what blocks this, or an empty string when done.
 
         A node proposes newer commands while any of its replicas has the newer version. So the truncation indexes in
         `marks` are read only after all replicas are downgraded.
         """
-        topology = await self._topology()
+        topology = await self._read_topology()
         for row, reply in (await self._query_versions(topology)).items():
             if isinstance(reply, VersionRefused):
                 return f"{row.name} changed its release too early; switch it to the release of the other nodes"
@@ -263,7 +268,7 @@ class MigrationEngine:
             raise Unavailable("migration.no_replica", message, hint="retry after more nodes are upgraded")
         return await self._nodes.rehearse(min(holders)[1], group, self.newest)
 
-    async def _sizes(self, migration: Migration, ledgers: Mapping[GroupId, Ledger]) -> dict[GroupId, int]:
+    async def _count_rows_by_group(self, migration: Migration, ledgers: Mapping[GroupId, Ledger]) -> dict[GroupId, int]:
         """Counts the rows that the migration goes over, in each group that has not finished it."""
         sizes = dict[GroupId, int]()
         for group, ledger in ledgers.items():
@@ -280,18 +285,18 @@ class MigrationEngine:
         return sizes
 
     async def _query_versions(self, topology: Topology) -> dict[NodeRow, NodeVersions | DwError]:
-        async def ask(row: NodeRow) -> NodeVersions | DwError:
+        async def query_node(row: NodeRow) -> NodeVersions | DwError:
             try:
                 return await self._nodes.tell(row.node)
             except DwError as error:
                 return error
 
-        return await fan_out(topology.nodes, ask, at_once=ASKED_AT_ONCE)
+        return await fan_out(topology.nodes, query_node, at_once=ASKED_AT_ONCE)
 
     async def _ask(self, group: GroupId) -> Ledger:
         return await self._meta.read_group(group, GetLedger(), deadline=self._make_deadline(CALL_SECONDS))
 
-    async def _topology(self) -> Topology:
+    async def _read_topology(self) -> Topology:
         return await self._meta.read_group(CONTROL_GROUP, GetTopology(), deadline=self._make_deadline(CALL_SECONDS))
 
     def _list_groups(self, topology: Topology) -> tuple[GroupId, ...]:

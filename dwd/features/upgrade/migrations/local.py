@@ -49,7 +49,7 @@ class LocalMigrations:
         await self._host.read_index(group, deadline=self._clock.monotonic() + CALL_SECONDS)
         stop = threading.Event()
         try:
-            return await asyncio.to_thread(self._rehearse, group, version, stop)
+            return await asyncio.to_thread(self._dry_run_on_copy, group, version, stop)
         finally:
             stop.set()
 
@@ -69,7 +69,7 @@ class LocalMigrations:
             if (await self._host.compact(group)).first <= marks[group]:
                 raise _make_busy_error(f"a follower still needs its log of group {group}")
 
-    def _rehearse(self, group: GroupId, version: int, stop: threading.Event) -> DryRunResult:
+    def _dry_run_on_copy(self, group: GroupId, version: int, stop: threading.Event) -> DryRunResult:
         if not self._rehearsing.acquire(blocking=False):
             raise Busy(
                 "migration.rehearsing",

@@ -22,7 +22,7 @@ LONG_SECONDS = 600.0
 
 @frozen
 class HeldGroup:
-    """A replica with data."""
+    """A node's replica of a Raft group. Witness replicas, which hold no data, are not reported."""
 
     group: GroupId
     version: int

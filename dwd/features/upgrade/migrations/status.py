@@ -14,7 +14,7 @@ from dwd.meta.core.migrations.commands import Ledger
 class State(StrEnum):
     PENDING = "pending"
     RUNNING = "running"
-    """Some groups have begun or finished it, and others have not."""
+    """Some groups have begun or finished the migration, and others have not."""
     GOING_BACK = "going back"
     APPLIED = "applied"
     CHANGED = "changed"
@@ -35,7 +35,7 @@ class MigrationStatus:
     by: str = ""
     started_unix_ms: int = 0
     duration_ms: int = 0
-    """The time from its first entry in any group to its latest entry."""
+    """The time from the migration's first log entry in any group to its latest entry."""
 
 
 @frozen

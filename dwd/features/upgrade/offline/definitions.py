@@ -15,7 +15,7 @@ class Batches:
     """The statements that migrate a table in batches, ordered by one numeric or blob column."""
 
     keys: LiteralString
-    """Selects that column in order: the first ?2 values above ?1."""
+    """SQL that selects a batch's keys in order: the first ?2 values of the ordering column above ?1."""
     change: LiteralString
     """Changes the rows whose values lie above ?1, up to and including ?2."""
 

@@ -83,10 +83,10 @@ class Images:
 
 @contextmanager
 def open_image_directory(directory: Path, *, patient: bool = False) -> Iterator[Images]:
-    """Keeps images in `directory` until the block ends, and clears what a killed process left there.
+    """Yields an `Images` whose file snapshots stay in `directory` until the block ends.
 
-    Only free space limits the copies of a `patient` caller. Raises Busy while another process uses the directory, and
-    StorageFailed.
+    First removes any snapshots that a killed process left. With `patient`, copies are limited only by free space, and
+    not by COPY_BYTES_MAX. Raises Busy while another process uses the directory, and StorageFailed.
     """
     with ExitStack() as stack:
         with _translate_errors(directory):

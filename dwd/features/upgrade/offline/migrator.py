@@ -84,7 +84,7 @@ class Migrator:
 
     def migrate(self, stores: Sequence[Store], version: int, direction: Direction) -> list[Run]:
         """Moves the stores toward `version`, in one direction only. The caller holds the data directory's lock."""
-        runs = [run for store in stores for run in self._migrate(store, version, direction, self.history)]
+        runs = [run for store in stores for run in self._migrate_store(store, version, direction, self.history)]
         if direction is Direction.BACKWARD:
             # A crash leaves working copies, and rows of what never took effect. A device that is gone leaves rows too.
             for store in (store for store in stores if self.catalogue.list_for_scope(store.scope)):
@@ -97,7 +97,10 @@ class Migrator:
         return runs
 
     def dry_run(self, stores: Sequence[Store], version: int, images: Images) -> list[Run]:
-        """Dry-runs on images the migrations due at `version` or at finalization. The daemon may be running."""
+        """Tries the migrations due at `version` or at finalization on snapshots of the stores.
+
+        The daemon may be running.
+        """
         runs = list[Run]()
         for number, store in enumerate(stores):
             if not (known := self.catalogue.list_for_scope(store.scope)) or not self.files.exists(store.path):
@@ -105,8 +108,8 @@ class Migrator:
             done = list[Run]()
             try:
                 image = replace(store, path=images.snapshot_database(store.path, f"store-{number}/{store.path.name}"))
-                done += self._migrate(image, version, Direction.BACKWARD, None)
-                done = done or list(self._migrate(image, known[-1].version, Direction.FORWARD, None))
+                done += self._migrate_store(image, version, Direction.BACKWARD, None)
+                done = done or list(self._migrate_store(image, known[-1].version, Direction.FORWARD, None))
                 if done:  # the image may lie on another disk
                     WorkingCopy(store.path, self.files, self.vfs).require_room()
             except DwError as error:
@@ -116,7 +119,7 @@ class Migrator:
         return runs
 
     def rename_settings(self, path: Path, version: int, *, dry_run: bool) -> list[Run]:
-        """Gives the settings file the names that `version` has. Pass what it returns to `record`.
+        """Renames the keys in the settings file to the names used at `version`. Pass the result to `record`.
 
         A dry run also tries the renamings due at finalization. Raises StorageFailed, InvalidArgument, Conflict.
         """
@@ -145,7 +148,7 @@ class Migrator:
     def record(self, runs: Sequence[Run]) -> None:
         """Records the results of `rename_settings` in the history.
 
-        This is separate because the files have different owners.
+        This is separate because the settings file and the history have different owners.
         """
         for run in runs:
             if run.direction is Direction.FORWARD:
@@ -153,7 +156,7 @@ class Migrator:
             else:
                 self.history.remove(run.migration.number, str(run.target))
 
-    def _migrate(
+    def _migrate_store(
         self, store: Store, version: int, direction: Direction, history: MigrationHistory | None
     ) -> Iterator[Run]:
         forward, known = direction is Direction.FORWARD, self.catalogue.list_for_scope(store.scope)
@@ -233,7 +236,7 @@ class WorkingCopy:
         with _translate_errors(f"applying {migration} to {self._store}"):
             origin = f"{migration.checksum} {to_format} {self._settle()}"
             if not self._has_origin(origin):
-                self._begin(origin, way)
+                self._create_copy(origin, way)
             with closing(_connect(self._path, self._vfs)) as copy:
                 while way.batches is not None and _apply_batch(copy, way.batches):
                     continue
@@ -270,7 +273,7 @@ class WorkingCopy:
         self._remove(self._path, (*_SIDE_FILES, ""))
 
     def _settle(self) -> str:
-        """Moves the store's write-ahead log into its file. Returns a text that changes whenever that file does."""
+        """Checkpoints the store's write-ahead log, and returns a fingerprint that changes with the store's file."""
         with closing(_connect(self._store, self._vfs)) as store:
             store.pragma("user_version")
             store.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
@@ -282,7 +285,7 @@ class WorkingCopy:
             return bool(copy.execute("SELECT origin FROM migrating").get == origin)
         return False
 
-    def _begin(self, origin: str, way: Way) -> None:
+    def _create_copy(self, origin: str, way: Way) -> None:
         self.discard()
         self.require_room()
         with closing(apsw.Connection(str(self._path), vfs=self._vfs or None)) as copy:

@@ -49,7 +49,10 @@ PLAN_SECONDS = PREFLIGHT_SECONDS + ASK_SECONDS
 
 
 class RegionAgent:
-    """A stateless agent. Its coroutines raise the errors that they name, and whatever proposals and queries raise."""
+    """Sends and handles the requests of a multi-region upgrade. It is stateless.
+
+    Its coroutines raise the errors that they name, and whatever proposals and queries raise.
+    """
 
     def __init__(
         self,
@@ -69,13 +72,14 @@ class RegionAgent:
         self._upgrades = UpgradeStore(meta, clock)
         self._handlers: dict[type[Ask[Any]], Callable[[Region, Any], Awaitable[object]]] = {
             PlanRegion: self._plan,
-            SteerRegion: self._steer,
-            RollRegion: self._roll,
-            DismissRegion: self._dismiss,
+            SteerRegion: self._claim_and_set_weight,
+            RollRegion: self._start_upgrade,
+            DismissRegion: self._release_claim,
             AskClaimant: self._read_claimant,
         }
 
     async def answer(self, asker: Region, request: Ask[A]) -> A:
+        """Handles a request from the region `asker`."""
         return cast("A", await self._handlers[type(request)](asker, request))
 
     async def ask(self, region: Region, request: Ask[A]) -> A:
@@ -157,10 +161,10 @@ class RegionAgent:
             return RegionPlan(upgraded=True)
         return RegionPlan(warnings=plan.warnings)
 
-    async def _steer(self, asker: Region, request: SteerRegion) -> RegionProgress:
+    async def _claim_and_set_weight(self, asker: Region, request: SteerRegion) -> RegionProgress:
         return await self._read_progress(await self._claim(asker, request.warrant, request.percent))
 
-    async def _roll(self, asker: Region, request: RollRegion) -> RegionProgress:
+    async def _start_upgrade(self, asker: Region, request: RollRegion) -> RegionProgress:
         claim = await self._claim(asker, request.warrant, None)
         progress = await self._read_progress(claim)
         if progress.phase or progress.rolls:
@@ -175,7 +179,7 @@ class RegionAgent:
         )
         return replace(progress, rolls=True)
 
-    async def _dismiss(self, asker: Region, request: DismissRegion) -> RegionProgress:
+    async def _release_claim(self, asker: Region, request: DismissRegion) -> RegionProgress:
         upgraded = _get_phase_for_target(await self._upgrades.newest(), request.warrant.target) in UPGRADED
         await self._change(lambda old: claims.release_claim(old, request.warrant, asker=asker, upgraded=upgraded))
         return RegionProgress()

@@ -55,7 +55,10 @@ A = TypeVar("A")
 
 LOOK_SECONDS = 2.0
 LEAVE_SECONDS_MAX = 60
-"""Clients get one hold period to leave a region, up to this limit, which is enough for DNS."""
+"""The longest wait for clients to leave a region, which is long enough for DNS changes.
+
+The job waits for its `hold` argument if that is shorter.
+"""
 CLAIM = "claim the regions"
 TOO_OLD = "upgrade.region_too_old"
 
@@ -99,7 +102,7 @@ class RegionsKind:
 
 
 class _RolloutRun:
-    """One runner's work on one job."""
+    """Carries out a multi-region upgrade for the runner that holds the job's lease."""
 
     def __init__(self, job: RunningJob, agent: RegionAgent, rollouts: RolloutStore, failover: FailoverContext) -> None:
         self._job, self._agent, self._rollouts, self._failover = job, agent, rollouts, failover
@@ -139,7 +142,7 @@ class _RolloutRun:
                 if error.retryable and begun and not leg.in_place:
                     raise
             if begun:
-                await self._note(leg, stage=RegionStage.FAILED, reason=reason)
+                await self._save_stage(leg, stage=RegionStage.FAILED, reason=reason)
 
     async def _advance_step(self, leg: RegionStep, progress: RegionProgress) -> str:
         """Advances the region's step if possible, or else returns what it is waiting for."""
@@ -149,7 +152,7 @@ class _RolloutRun:
             case RegionStage.LEAVING:
                 if progress.held_ms < 1000 * min(self._spec.hold_seconds, LEAVE_SECONDS_MAX):
                     return f"the clients of {leg.region} are moving to other regions"
-                return await self._note(leg, stage=RegionStage.UPGRADING, percent=0)
+                return await self._save_stage(leg, stage=RegionStage.UPGRADING, percent=0)
             case RegionStage.UPGRADING:
                 return await self._upgrade(leg, progress)
             case RegionStage.RETURNING:
@@ -160,17 +163,20 @@ class _RolloutRun:
                 assert_never(leg.stage)
 
     async def _begin(self, leg: RegionStep, progress: RegionProgress) -> str:
-        """Repeats the pre-flight checks before moving any client, because the plan may be days old.
+        """Starts a region's upgrade, or returns what blocks it. Repeats the pre-flight checks before moving any client,
+        because the plan may be days old.
 
         The checks load every node for minutes, so they are skipped while the clients cannot leave anyway.
         """
         if not leg.in_place and progress.phase not in UPGRADED and (why := await self._find_drain_blocker(leg.region)):
             return why
-        if (await self._ask_retryably(leg.region, PlanRegion(arguments=self._spec.roll))).upgraded:
-            return await self._note(leg, stage=RegionStage.DONE)
+        if (await self._send_retryable(leg.region, PlanRegion(arguments=self._spec.roll))).upgraded:
+            return await self._save_stage(leg, stage=RegionStage.DONE)
         if leg.in_place:
-            return await self._note(leg, stage=RegionStage.UPGRADING)
-        return await self._find_drain_blocker(leg.region) or await self._note(leg, stage=RegionStage.LEAVING, percent=0)
+            return await self._save_stage(leg, stage=RegionStage.UPGRADING)
+        return await self._find_drain_blocker(leg.region) or await self._save_stage(
+            leg, stage=RegionStage.LEAVING, percent=0
+        )
 
     async def _find_drain_blocker(self, name: str) -> str:
         region, others = await self._find_alternatives(name)
@@ -182,16 +188,16 @@ class _RolloutRun:
 
     async def _upgrade(self, leg: RegionStep, progress: RegionProgress) -> str:
         if not progress.phase and not progress.rolls:
-            await self._ask_retryably(leg.region, RollRegion(warrant=self._warrant, arguments=self._spec.roll))
+            await self._send_retryable(leg.region, RollRegion(warrant=self._warrant, arguments=self._spec.roll))
         if progress.phase not in UPGRADED:
             return _describe_progress(leg.region, progress)
-        return await self._note(
+        return await self._save_stage(
             leg, stage=RegionStage.DONE if leg.in_place else RegionStage.RETURNING, percent=leg.percent
         )
 
     async def _ramp_up(self, leg: RegionStep, progress: RegionProgress) -> str:
         if progress.phase not in UPGRADED:
-            return await self._note(leg, stage=RegionStage.UPGRADING, percent=0)
+            return await self._save_stage(leg, stage=RegionStage.UPGRADING, percent=0)
         hold_ms, gates = 1000 * self._spec.hold_seconds, self._spec.gates
         lag = ""
         if advance_ramp(leg, progress, hold_ms=hold_ms, gates=gates, in_step=True).percent > leg.percent:
@@ -199,11 +205,14 @@ class _RolloutRun:
             for other in others:
                 lag = lag or await self._describe_lag(other, [region])
 
-        def climb(now: RegionStep) -> RegionStep:
-            """Advances the ramp. A concurrent approval waits for the next poll, which checks the lag."""
+        def ramp_up(now: RegionStep) -> RegionStep:
+            """Raises the region's traffic weight if that is due.
+
+            An approval that arrives concurrently takes effect on the next poll, which first checks the replication lag.
+            """
             return advance_ramp(now, progress, hold_ms=hold_ms, gates=gates, in_step=not lag and now == leg)
 
-        if await self._rollouts.change_step(self._job, leg.region, climb) != leg:
+        if await self._rollouts.change_step(self._job, leg.region, ramp_up) != leg:
             return ""
         if leg.awaits:
             command = f"dwctl upgrade regions approve {leg.region} {leg.awaits}"
@@ -241,7 +250,7 @@ class _RolloutRun:
         region = matrix.federation.charter.region_by_name(name)
         return region, list_takeover_regions(matrix, region)
 
-    async def _ask_retryably(self, name: str, request: Ask[A]) -> A:
+    async def _send_retryable(self, name: str, request: Ask[A]) -> A:
         """Sends a request, and makes a pre-flight failure retryable so that an operator can fix it or cancel."""
         try:
             return await self._ask(name, request)
@@ -261,7 +270,7 @@ class _RolloutRun:
     async def _read_step(self, name: str) -> RegionStep:
         return (await self._rollouts.find_by_job(self._job.id) or self._planned).get_step(name)
 
-    async def _note(self, leg: RegionStep, *, stage: RegionStage, percent: int = FULL, reason: str = "") -> str:
+    async def _save_stage(self, leg: RegionStep, *, stage: RegionStage, percent: int = FULL, reason: str = "") -> str:
         """Stores the region's new stage. Returns an empty blocker, so that the next poll follows at once."""
         entered = RegionStep(region=leg.region, in_place=leg.in_place, stage=stage, percent=percent, reason=reason)
         approvals = () if stage is RegionStage.UPGRADING else leg.approvals

@@ -29,6 +29,7 @@ class GrpcMigrating:
         self._channels = channels
 
     async def tell(self, node: NodeId) -> NodeVersions:
+        """Returns the node's migration checksums and replica versions."""
         reply = await call(
             self._stub(node).TellVersions, pb.TellVersionsRequest(), seconds=CALL_SECONDS, mutation=False
         )
@@ -39,11 +40,13 @@ class GrpcMigrating:
         return NodeVersions(checksums=dict(reply.checksums), groups=tuple(replicas))
 
     async def rehearse(self, node: NodeId, group: GroupId, version: int) -> DryRunResult:
+        """Asks the node to dry-run the migrations to `version` on a copy of the group."""
         request = pb.RehearseRequest(group=group, version=version)
         reply = await call(self._stub(node).Rehearse, request, seconds=LONG_SECONDS, mutation=False)
         return DryRunResult(rows=reply.rows, seconds=reply.seconds, fault=reply.fault)
 
     async def cut_logs(self, node: NodeId, marks: Mapping[GroupId, LogIndex]) -> None:
+        """Asks the node to truncate each group's Raft log through its index in `marks`."""
         request = pb.CutLogsRequest(marks={int(group): index for group, index in marks.items()})
         await call(self._stub(node).CutLogs, request, seconds=LONG_SECONDS, mutation=False)
 

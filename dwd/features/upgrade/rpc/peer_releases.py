@@ -24,7 +24,7 @@ async def require_compatible_peers(channels: Channels, peers: Iterable[NodeId], 
         return
     too_old: list[pb.NodeInfo] = []
 
-    async def ask(peer: NodeId) -> None:
+    async def check_peer(peer: NodeId) -> None:
         with suppress(DwError):
             async with channels.once(channels.address(peer), peer) as channel:
                 stub = admin_pb2_grpc.AdminStub(channel)
@@ -32,7 +32,7 @@ async def require_compatible_peers(channels: Channels, peers: Iterable[NodeId], 
             if skips_a_series(Release.parse(reply.node.version), THIS):
                 too_old.append(reply.node)
 
-    await for_each_concurrent(list(peers), ask, at_once=ASKED_AT_ONCE)
+    await for_each_concurrent(list(peers), check_peer, at_once=ASKED_AT_ONCE)
     if too_old:
         name, release = min((node.name, node.version) for node in too_old)
         raise VersionRefused(

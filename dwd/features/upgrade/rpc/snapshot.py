@@ -26,12 +26,12 @@ async def take_snapshot(channels: Channels, topology: Topology, groups: Sequence
     """Queries all nodes. `groups` lists every group that should exist."""
     replies: dict[NodeId, pb.NodeStatusReply] = {}
 
-    async def ask(row: NodeRow) -> None:
+    async def fetch_status(row: NodeRow) -> None:
         with suppress(DwError):
             stub = admin_pb2_grpc.AdminStub(channels.to(row.node))
             replies[row.node] = await call(stub.NodeStatus, pb.NodeStatusRequest(), seconds=ASK_SECONDS, mutation=False)
 
-    await for_each_concurrent(topology.nodes, ask, at_once=ASKED_AT_ONCE)
+    await for_each_concurrent(topology.nodes, fetch_status, at_once=ASKED_AT_ONCE)
     return build_snapshot(topology, groups, replies)
 
 
@@ -59,13 +59,16 @@ def build_snapshot(
         if device.state not in _GIVEN_UP:
             expected_devices.setdefault(device.node, []).append(hex_id(device.device))
     return ClusterSnapshot(
-        nodes={row.name: _node(row, told.get(row.node), expected_devices.get(row.node, [])) for row in topology.nodes},
+        nodes={
+            row.name: _build_node_snapshot(row, told.get(row.node), expected_devices.get(row.node, []))
+            for row in topology.nodes
+        },
         groups={group: led.get(group) for group in groups},
         short=sum(short[group] for group in shards) if all(group in short for group in shards) else None,
     )
 
 
-def _node(row: NodeRow, reply: pb.NodeStatusReply | None, devices: Sequence[str]) -> NodeSnapshot:
+def _build_node_snapshot(row: NodeRow, reply: pb.NodeStatusReply | None, devices: Sequence[str]) -> NodeSnapshot:
     if reply is None:
         return NodeSnapshot(row=row)
     states = dict.fromkeys(devices, "missing") | {

@@ -17,7 +17,10 @@ class PruneResult:
 
 
 def rollback_target(activation: ActivationRecord | None) -> Release | None:
-    """Returns the release that a rollback would activate, unless that one has failed or was rolled back."""
+    """Returns the previous release, which a rollback would activate.
+
+    Returns None if there is none, or if it is newer than the active release and so has failed or was rolled back.
+    """
     if activation is None or not activation.previous:
         return None
     previous = Release.parse(activation.previous)

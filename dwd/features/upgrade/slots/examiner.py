@@ -21,9 +21,9 @@ from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, Slot
 
 EXAMINE_SECONDS = 240.0
 REMEMBERED_SECONDS = 300.0
-"""How long a pass is cached, so that an operator can read and confirm a plan."""
+"""How long a successful check is cached, so that an operator can read and confirm a plan."""
 NICE = 10
-"""An examination takes seconds of processor time, and runs beside a daemon that has clients."""
+"""The niceness of a check, which uses seconds of CPU time while the daemon serves clients."""
 FAULTS_MAX = 50
 FAULT_CHARACTERS_MAX = 1_000
 
@@ -84,9 +84,12 @@ class Examiner:
         return Fitness(series=series, faults=tuple(fault[:FAULT_CHARACTERS_MAX] for fault in faults[:FAULTS_MAX]))
 
     async def _run_cached(self, slot: Slot) -> Fitness:
-        """Reads the cache key before the run, so that a change during the run invalidates the result."""
+        """Checks the slot's release, unless a successful result is cached.
+
+        The cache key is read first, so that a change during the check invalidates the result.
+        """
         installed = slot.path.lstat()
-        cache_key = (slot.release, installed.st_ino, installed.st_ctime_ns, *map(_digest, self._watched))
+        cache_key = (slot.release, installed.st_ino, installed.st_ctime_ns, *map(_hash_file, self._watched))
         passed = self._passed
         if passed is not None and passed.grounds == cache_key and self._clock.monotonic() < passed.until:
             return passed.fitness
@@ -107,7 +110,7 @@ class Examiner:
         return Fitness(series=series, faults=_parse_faults(report))
 
 
-def _digest(path: Path) -> bytes | None:
+def _hash_file(path: Path) -> bytes | None:
     try:
         return hashlib.sha256(path.read_bytes()).digest()
     except FileNotFoundError:

@@ -57,7 +57,7 @@ def install(
         environment.require_compatible_wheels(wheel.name for wheel in origin.manifest.wheels)
         unfinished = release_dir.root / f".new-{slot.release}"
         try:
-            _begin(unfinished, origin)
+            _prepare_build_directory(unfinished, origin)
             _unpack(artefact, unfinished, lent, report)
             report(f"compiling and checking {slot.release}; this can take several minutes")
             environment.finish(unfinished, slot.path, slot.release, lent)
@@ -73,7 +73,8 @@ def install(
 
 
 def adopt(release_dir: ReleaseDirectory, root: Path) -> InstallResult:
-    """Links to an environment. It needs no signature: whoever can write the directory can also add a trusted key.
+    """Installs an existing virtual environment as a slot, by linking to it. No signature is needed, because whoever can
+    write the release directory can also add a trusted key.
 
     Raises InvalidArgument, SafetyRefused, AlreadyExists, and whatever `ReleaseDirectory.lock_for_change` raises.
     """
@@ -90,7 +91,7 @@ def adopt(release_dir: ReleaseDirectory, root: Path) -> InstallResult:
     return InstallResult(slot=slot, changed=True)
 
 
-def _begin(root: Path, origin: Origin) -> None:
+def _prepare_build_directory(root: Path, origin: Origin) -> None:
     """Prepares the build directory. Earlier work is unsynced, so it is reused only for the same wheels and boot."""
     begun, described = root / PROGRESS / BOOT_ID.read_text().strip(), to_json(origin)
     if portable.exists(begun) and (root / ORIGIN).read_bytes() == described:

@@ -91,6 +91,7 @@ class DaemonProcess:
             self._turn.send(b"\n")
 
     async def ended(self) -> None:
+        """Waits until the process has exited."""
         if self._process is not None:
             await self._process.wait()
 
@@ -116,7 +117,7 @@ class DaemonProcess:
                 os.kill(self._process.pid, number)
 
     def _listen(self, loop: asyncio.AbstractEventLoop) -> str:
-        """Returns the value for NOTIFY_SOCKET: an abstract name that the kernel chooses."""
+        """Opens the notification socket, and returns its kernel-chosen abstract name for NOTIFY_SOCKET."""
         self._notices.setblocking(False)
         self._notices.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
         self._notices.bind("")

@@ -71,7 +71,10 @@ class ReleaseDirectory:
         self.root = root.absolute()
 
     def releases(self) -> tuple[Release, ...]:
-        """Returns the installed releases, oldest first. One whose Python is missing is listed, but fails its check."""
+        """Returns the installed releases, oldest first.
+
+        A release whose Python is missing is still listed, but fails its pre-flight check.
+        """
         return parse_releases(folder.parent.name for folder in self.root.glob("*/bin"))
 
     def locate_slot(self, release: Release) -> Slot:

@@ -58,8 +58,9 @@ class Supervisor:
         clock: Clock,
         tell: Callable[[str], None],
     ) -> None:
-        """`activation` is read from the claimed `link`. `arguments` go to a slot's Python, and `tell` receives status
-        text.
+        """Creates a supervisor. The caller has locked `link` and read `activation` from it.
+
+        `arguments` returns the arguments for a slot's Python, and `tell` receives status text.
         """
         self._release_dir = release_dir
         self._link = link
@@ -78,6 +79,7 @@ class Supervisor:
         return Release.parse(self._activation.release)
 
     def look(self) -> Installation:
+        """Returns the installed releases and the state of the active release's daemon."""
         daemon = self._daemon
         running = daemon is not None and daemon.slot.release == self._active and daemon.is_running
         return Installation(
@@ -106,18 +108,18 @@ class Supervisor:
             try:
                 while True:
                     self._news.clear()
-                    if (wake_at := await self._step(watchers)) is not None:
+                    if (wake_at := await self._reconcile(watchers)) is not None:
                         await self._sleep_until(wake_at)
             finally:
                 await self._stop_daemon(self._patience.stop_seconds)
 
-    async def _step(self, watchers: Tasks) -> float | None:
+    async def _reconcile(self, watchers: Tasks) -> float | None:
         """Performs one reconciliation step. Returns when to wake up next, or None to continue at once."""
         daemon = self._daemon
         if daemon is None or daemon.slot.release != self._active:
             if self._clock.monotonic() < self._start_at:
                 return self._start_at
-            if (successor := await self._replace()) is not None:
+            if (successor := await self._replace_daemon()) is not None:
                 watchers.spawn(successor.ended(), name="end").add_done_callback(lambda _: self._news.set())
             return None
         if daemon.exit_code is not None:
@@ -132,7 +134,7 @@ class Supervisor:
             async with asyncio.timeout(None if until == math.inf else until - self._clock.monotonic()):
                 await self._news.wait()
 
-    async def _replace(self) -> DaemonProcess | None:
+    async def _replace_daemon(self) -> DaemonProcess | None:
         """Replaces the daemon and returns the new one, or None if it failed to load or another switch arrived."""
         release = self._active
         self._report_status(f"starting {release}")
@@ -170,30 +172,32 @@ class Supervisor:
     def _count_failed_load(self, how: str) -> None:
         _log.error("daemon failed to load", release=self._activation.release, how=how)
         if self._activation.standing is ActivationStatus.PROBATION:
-            self._note(stints.fall_back_to_previous(self._activation, f"failed to load: {how}"))
+            self._save_activation(stints.fall_back_to_previous(self._activation, f"failed to load: {how}"))
         else:
-            self._pause(how)
+            self._schedule_restart(how)
 
     async def _count_crash(self, daemon: DaemonProcess, how: str) -> None:
         _log.error("daemon exited unexpectedly", release=self._activation.release, how=how)
         if self._clock.monotonic() - daemon.began_at >= STEADY_SECONDS:
             self._pause_seconds = 0.0
-        self._pause(how)
+        self._schedule_restart(how)
         await self._stop_daemon(0)
 
-    def _pause(self, how: str) -> None:
+    def _schedule_restart(self, how: str) -> None:
         self._pause_seconds = stints.longer_pause(self._pause_seconds)
         self._start_at = self._clock.monotonic() + self._pause_seconds
         self._report_status(f"{self._activation.release} ended with {how}; restarting in {self._pause_seconds:g} s")
-        self._note(stints.record_crash(self._activation, how))
+        self._save_activation(stints.record_crash(self._activation, how))
 
     def _check_readiness(self, daemon: DaemonProcess) -> float | None:
-        """Enforces a new release's readiness deadline. One that was ready before may wait for its cluster forever."""
+        """Falls back if a new release misses its readiness deadline. Returns the next wake-up time, or None to continue
+        at once.
+        """
         if self._activation.standing is not ActivationStatus.PROBATION or self._activation.was_ready:
             return math.inf
         if self._clock.monotonic() < (due := daemon.began_at + self._patience.ready_seconds):
             return due
-        self._note(
+        self._save_activation(
             stints.fall_back_to_previous(self._activation, f"was not ready within {self._patience.ready_seconds:g} s")
         )
         return None
@@ -205,7 +209,9 @@ class Supervisor:
             await self._count_crash(daemon, f"no heartbeat for {timeouts.watchdog_seconds:g} s")
             return None
         self._report_status(f"{daemon.slot.release}: {daemon.status}")
-        self._note(stints.record_uptime(self._activation, now - ready_at, probation_seconds=timeouts.probation_seconds))
+        self._save_activation(
+            stints.record_uptime(self._activation, now - ready_at, probation_seconds=timeouts.probation_seconds)
+        )
         if self._activation.standing is ActivationStatus.PROBATION:
             return min(silent_at, ready_at + timeouts.probation_seconds)
         return silent_at
@@ -217,7 +223,7 @@ class Supervisor:
             _log.warning("daemon had to be killed", release=str(daemon.slot.release), after_seconds=grace_seconds)
         self._daemon = None
 
-    def _note(self, activation: ActivationRecord) -> None:
+    def _save_activation(self, activation: ActivationRecord) -> None:
         """Applies and stores the record. A write failure is only logged, because a full disk may be causing the
         crashes.
         """

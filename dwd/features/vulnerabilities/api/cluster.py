@@ -57,11 +57,11 @@ class ClusterScans:
     async def inventory(self) -> Inventory:
         nodes_by_reply: dict[bytes, list[str]] = defaultdict(list)  # most nodes say the same, and it is kept once
 
-        async def ask(stub: AdvisoriesAsyncStub, name: str, seconds: float) -> None:
+        async def fetch_inventory(stub: AdvisoriesAsyncStub, name: str, seconds: float) -> None:
             reply = await call(stub.GetInventory, pb.GetInventoryRequest(local=True), seconds=seconds, mutation=False)
             nodes_by_reply[reply.SerializeToString()].append(name)
 
-        silent = await self._ask_others(ask)
+        silent = await self._query_other_nodes(fetch_inventory)
         local = [replace(component, places=(self.own.node,)) for component in await self.own.components()]
         gaps = tuple(
             f"{name} did not report its components: {silent[name]}" for name in sorted(silent, key=natural_sort_key)
@@ -71,11 +71,11 @@ class ClusterScans:
     async def last_scans(self) -> tuple[NodeScan, ...]:
         scans = [self.own.last_scan()]
 
-        async def ask(stub: AdvisoriesAsyncStub, _name: str, seconds: float) -> None:
+        async def fetch_scans(stub: AdvisoriesAsyncStub, _name: str, seconds: float) -> None:
             reply = await call(stub.ListScans, pb.ListScansRequest(local=True), seconds=seconds, mutation=False)
             scans.extend(scans_of(reply))
 
-        silent = await self._ask_others(ask)
+        silent = await self._query_other_nodes(fetch_scans)
         scans += [NodeScan(node=name, verdict=ScanOutcome.UNKNOWN, doubts=(why,)) for name, why in silent.items()]
         return tuple(sorted(scans, key=lambda scan: natural_sort_key(scan.node)))
 
@@ -88,8 +88,10 @@ class ClusterScans:
             "scans.json": await asyncio.to_thread(to_json, _Evidence(nodes=scans)),
         }
 
-    async def _ask_others(self, ask: Callable[[AdvisoriesAsyncStub, str, float], Awaitable[None]]) -> dict[str, str]:
-        """Returns the names of the nodes that gave no answer, and why."""
+    async def _query_other_nodes(
+        self, ask: Callable[[AdvisoriesAsyncStub, str, float], Awaitable[None]]
+    ) -> dict[str, str]:
+        """Calls `ask` for every other node. Returns the reason for each node that did not answer, by node name."""
         others, silent, deadline = self._others(), {}, self._clock.monotonic() + ASK_SECONDS
 
         async def ask_node(node: NodeId) -> None:

@@ -10,7 +10,7 @@ from dwd.base.errors import Corrupt
 from dwd.features.vulnerabilities.core.values import sanitized
 
 Word = Annotated[str, StringConstraints(pattern=r"^[!-~]{1,128}$")]
-"""An id, a name or a version. It is safe to print."""
+"""An ID, name or version, restricted to characters that are safe to print."""
 
 
 class ExternalModel(BaseModel):

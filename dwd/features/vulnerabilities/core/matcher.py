@@ -112,7 +112,7 @@ def _match_advisories(components: Iterable[Component], knowledge: AdvisorySet) -
 
 
 def _group_by_aliases(advisories: Iterable[Advisory]) -> list[tuple[set[str], list[Advisory]]]:
-    """Groups the advisories that share a name, also by way of a third one."""
+    """Groups the advisories that share an ID or alias, directly or through other advisories."""
     groups: list[tuple[set[str], list[Advisory]]] = []
     for advisory in advisories:
         names, alike, apart = {advisory.id, *advisory.aliases}, [advisory], []
@@ -126,7 +126,10 @@ def _group_by_aliases(advisories: Iterable[Advisory]) -> list[tuple[set[str], li
 
 
 def _is_among(finding: Vulnerability, others: Iterable[Vulnerability]) -> bool:
-    """Returns whether `others` has the vulnerability. An update that keeps it has neither added nor removed it."""
+    """Returns whether `others` has the same vulnerability in any version of the component.
+
+    Versions are ignored so that an update without the fix neither adds nor resolves a finding.
+    """
     names, subject = {finding.id, *finding.aliases}, finding.component.subject
     return any(
         candidate.component.subject == subject and not names.isdisjoint((candidate.id, *candidate.aliases))

@@ -24,7 +24,7 @@ from dwd.features.vulnerabilities.core.versions import parse_comparable_version
 
 _ANY = frozenset({"*", "-"})
 _NAMESAKES = frozenset({"ruby"})
-"""These vendors name their bindings after the libraries, and number them differently."""
+"""Vendors whose language bindings share a native library's name, but have different version numbers."""
 _UNAFFECTED = "unaffected"
 _NO_START = frozenset({"", "0", "*", "-", "n/a", "unspecified"})
 _COMPARISON = re.compile(r"(?:>=\s*([^\s,]+),\s*)?<(=?)\s*(\S+)")
@@ -33,7 +33,7 @@ _SERIES = re.compile(r"((?:\d+\.)*)(\d+)\.\*")
 
 
 def cpe_name(product: str, version: str = "*") -> str:
-    """Returns the whole name of a product such as "sqlite:sqlite"."""
+    """Returns the full CPE 2.3 name of a product such as "sqlite:sqlite"."""
     return f"cpe:2.3:a:{product}:{version}:*:*:*:*:*:*:*"
 
 

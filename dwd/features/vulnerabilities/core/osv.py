@@ -89,7 +89,7 @@ class OsvRecord(ExternalModel):
 
 
 def _parse_affected(affected: _Affected, subject: str) -> tuple[tuple[VersionRange, ...], tuple[str, ...]]:
-    """Returns the spans, and the listed versions that lie in none of them."""
+    """Returns the affected version ranges, and the individually listed versions outside those ranges."""
     spans: list[VersionRange] = []
     for version_range in affected.ranges or ():
         if version_range.type == "GIT":

@@ -14,7 +14,7 @@ _VECTOR_CHARS_MAX = 200
 
 
 def rating_of(vectors: Iterable[str]) -> Rating | None:
-    """Returns the worst rating of the vectors that can be read. Version 2 counts only where there is no later one."""
+    """Returns the worst rating among the valid vectors. CVSS 2 counts only if no vector has a later version."""
     rated = [rating for vector in vectors if (rating := _parse_vector(vector))]
     return worst([candidate for candidate in rated if candidate.vector.startswith("CVSS:")] or rated)
 

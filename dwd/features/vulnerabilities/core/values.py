@@ -37,14 +37,14 @@ class Component:
     cpe: str = ""
     """The vendor and the product of a native library, like "sqlite:sqlite". A Python package has none."""
     places: tuple[str, ...] = ()
-    """Where it was found: "installed", a line of a lock like "requirements.lock:12", or the names of nodes."""
+    """Where the component was found: "installed", a lock file line like "requirements.lock:12", or node names."""
     licence: str = ""
     needs: tuple[str, ...] = ()
-    """The subjects of the components that it depends on or carries."""
+    """The `subject` keys of the components that this component depends on or bundles."""
 
     @property
     def subject(self) -> str:
-        """What advisories are filed under: "pypi/aiohttp" or "cpe/sqlite:sqlite"."""
+        """The key under which advisories are looked up, such as "pypi/aiohttp" or "cpe/sqlite:sqlite"."""
         return f"{CPE}/{self.cpe}" if self.cpe else f"{PYPI}/{self.name}"
 
     def __str__(self) -> str:
@@ -53,7 +53,10 @@ class Component:
 
 @frozen
 class VersionRange:
-    """Affected versions: `first` and `last` are among them, `after` and `fixed` are not. An empty bound is open."""
+    """A range of affected versions. An empty bound is open.
+
+    `first` and `last` are inclusive bounds, and `after` and `fixed` are exclusive bounds.
+    """
 
     first: str = ""
     after: str = ""
@@ -63,7 +66,7 @@ class VersionRange:
 
 @frozen
 class Rating:
-    """`score` and `vector` are those of CVSS. Some sources name only a severity."""
+    """A severity, with the CVSS score and vector if the source gives them."""
 
     severity: Severity
     score: float | None = None
@@ -72,7 +75,7 @@ class Rating:
 
 @frozen
 class Advisory:
-    """What one source says about one subject."""
+    """One source's report of a vulnerability in one package or native library."""
 
     id: str
     subject: str
@@ -92,7 +95,7 @@ class AdvisorySet:
     sources: tuple[str, ...] = ()
     doubts: tuple[str, ...] = ()
     database_unix_ms: int = 0
-    """The date of the database that was read. It is 0 without one, and for one that is dated in the future."""
+    """The date of the offline database, or 0 if no database was read or its date is in the future."""
 
     def __add__(self, other: AdvisorySet) -> AdvisorySet:
         return AdvisorySet(
@@ -114,7 +117,7 @@ class Vulnerability:
     rating: Rating | None = None
     fixed_in: str = ""
     ignored: str = ""
-    """Until when and why it is ignored, if it is."""
+    """The expiry date and reason of the matching ignore entry, or empty if the finding is not ignored."""
     fails: bool = False
     is_new: bool = False
     """True if the previous scan did not have this finding."""

@@ -1,4 +1,4 @@
-"""Orders versions, and tells whether an advisory is about one.
+"""Compares versions, and decides whether an advisory affects a version.
 
 Source: PEP 440; the OSV schema, "Evaluation".
 """

@@ -32,6 +32,7 @@ class Online:
 
 
 async def ask(online: Online, components: Sequence[Component]) -> AdvisorySet:
+    """Fetches the components' advisories from OSV, the package index and NVD."""
     retry_policy = online.patience
     packages = [component for component in components if not component.cpe and _is_pin(component)]
     products, nvd = {component.cpe for component in components if component.cpe}, Nvd(online.nvd_url, retry_policy)
@@ -86,6 +87,6 @@ async def _add_ratings(
 
 
 async def _fetch_osv_rating(url: str, patience: RetryPolicy, name: str) -> Rating | None:
-    """Reads the record itself, because pip-audit passes on no score."""
+    """Fetches an advisory's rating directly from OSV, because pip-audit reports no scores."""
     body = await fetch(f"{url.rstrip('/')}/vulns/{quote(name, safe='')}", {}, patience)
     return read(OsvRecord, body, "the response").rating() if body else None

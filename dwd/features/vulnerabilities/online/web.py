@@ -28,7 +28,7 @@ _RETRYABLE_STATUSES = frozenset({403, 429, 500, 502, 503, 504})
 class RetryPolicy:
     answer_seconds: float = 60.0
     retry_seconds: float = 16.0
-    """Two such waits outlast the 30 s in which NVD counts a caller's requests."""
+    """The delay between attempts. Two delays outlast NVD's rate-limit window of 30 s."""
 
 
 async def fetch(url: str, query: Mapping[str, str], patience: RetryPolicy) -> bytes | None:

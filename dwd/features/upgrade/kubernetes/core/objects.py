@@ -40,9 +40,9 @@ class StatefulSet:
     replicas: int
     repository: str
     release: Release
-    """The release in its template."""
+    """The release in the StatefulSet's pod template."""
     partition: int | None
-    """The controller brings pods from this ordinal up to the template. None under the strategy OnDelete."""
+    """The controller updates only pods with this ordinal or a higher one. None under the OnDelete strategy."""
     observed: bool
     """Whether the controller has seen the last change."""
 

@@ -28,7 +28,7 @@ _NO_IMAGE = frozenset({"ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", 
 
 
 def find_current_check(pod: Document, image: str, now_unix_ms: int) -> str | None:
-    """Returns the container whose result is valid: one that has not exited, or exited a moment ago.
+    """Returns the name of the latest container that checks `image`, if it is still running or exited recently.
 
     If no more containers may be added to the pod, the last result is used regardless of its age.
     """

@@ -93,7 +93,10 @@ def withdraw_consent(consent: Consent) -> Consent:
 
 
 def upgrade_of(claim: Claim, history: Sequence[Upgrade]) -> Upgrade | None:
-    """Returns the upgrade that the claim is about. A region may install a patch while it waits for its turn."""
+    """Returns the upgrade that belongs to the claim.
+
+    The target must match, because a region may install an unrelated patch release while it waits for its turn.
+    """
     since = (upgrade for upgrade in reversed(history) if upgrade.number > claim.after_upgrade)
     return next((upgrade for upgrade in since if upgrade.order.target == claim.warrant.target), None)
 

@@ -26,7 +26,11 @@ from dwd.features.upgrade.regions.core.values import (
 def advance_ramp(
     leg: RegionStep, progress: RegionProgress, *, hold_ms: int, gates: Collection[int], in_step: bool
 ) -> RegionStep:
-    """Returns the region's step after one poll. `in_step` means that it has replicated the other regions' writes."""
+    """Returns the region's step with the traffic weight updated for the latest poll.
+
+    `gates` are the weights that need approval. `in_step` means that the region has replicated the other regions'
+    writes.
+    """
     if progress.percent != leg.percent:
         return leg
     if leg.percent and progress.misses:

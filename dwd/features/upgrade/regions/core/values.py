@@ -93,7 +93,7 @@ class Claim:
     percent: int = FULL
     shifted_unix_ms: int = 0
     judged_since: int = 0
-    """The SLOs are judged from this minute on, in Unix seconds."""
+    """The start of the period in which the job monitors the SLOs: a whole minute, in Unix seconds."""
     ended: bool = False
     """An ended claim is retained so that a late request from the same job is rejected."""
 

@@ -40,7 +40,7 @@ class ActivationRecord:
     standing: ActivationStatus = ActivationStatus.SETTLED
     was_ready: bool = False
     strikes: int = 0
-    """How often this release crashed before it settled."""
+    """How often this release crashed before it was accepted as stable (`SETTLED`)."""
     crashes: int = 0
     """How often any release crashed since the last requested activation."""
     went_back: str = ""
@@ -77,7 +77,10 @@ def record_crash(activation: ActivationRecord, how: str) -> ActivationRecord:
 
 
 def fall_back_to_previous(activation: ActivationRecord, why: str) -> ActivationRecord:
-    """Falls back to the previous release, unless this one has settled. `why` is a sentence without its subject."""
+    """Returns the record after a fallback to the previous release. A release accepted as stable never falls back.
+
+    `why` completes a sentence that begins with the failed release, such as "crashed 3 times".
+    """
     reason = f"{activation.release} {why}"
     back = replace(activation, release=activation.previous, previous=activation.release, was_ready=False, strikes=0)
     match activation.standing:

@@ -34,6 +34,7 @@ class SupervisorClient:
         self._address = supervisor_address(grpc_address)
 
     async def look(self) -> Installation:
+        """Returns the node's installed releases and the state of its daemon."""
         reply = await self._request_status()
         return Installation(
             active=Release.parse(reply.active),
@@ -46,6 +47,7 @@ class SupervisorClient:
         )
 
     async def examine(self, release: Release) -> Fitness:
+        """Asks the supervisor whether the release could run on its node."""
         request = pb.ExamineRequest(release=str(release))
         async with self._connect() as stub:
             reply = await call(stub.Examine, request, seconds=EXAMINE_SECONDS + CALL_SECONDS, mutation=False)

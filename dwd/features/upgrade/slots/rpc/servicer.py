@@ -27,7 +27,10 @@ _log = structlog.get_logger("dwd.slots")
 
 
 class MembersOnly:
-    """Implements `Admission`. Operators go through a daemon, which knows their roles and keeps the audit trail."""
+    """An `Admission` that accepts only nodes of this cluster.
+
+    Operators must go through a daemon, which knows their roles and keeps the audit trail.
+    """
 
     def __init__(self, members: Callable[[], Container[NodeId]]) -> None:
         self._members = members
