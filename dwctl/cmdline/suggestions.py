@@ -40,7 +40,10 @@ def suggestions(known: Sequence[str], words: Sequence[str], commands: Iterable[s
 def _find_similar(
     known: tuple[str, ...], words: Sequence[str], paths: Sequence[tuple[str, ...]]
 ) -> list[tuple[str, ...]]:
-    """Corrects the first word. Where the next word then fits too, only such commands are returned."""
+    """Returns the commands under `known` that resemble the first word.
+
+    If some of them have a subcommand that resembles the next word, only those subcommands are returned.
+    """
     names = [path[-1] for path in paths if path[:-1] == known]
     word = words[0].lower()
     similar = (

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 app = typer.Typer(no_args_is_help=True)
 
 BLOCK_CHARS = 32
-"""The length of a full block ID. A shorter one is matched against the deferred blocks in the status."""
+"""The length of a full block ID. A shorter ID is treated as a prefix of a deferred block's ID."""
 
 
 @app.command(epilog="Example: dwctl heal status --watch")

@@ -70,7 +70,7 @@ def plan(
         weights=[_parse_weight(client, text) for text in weight or ()],
     )
     planned = client.change(client.layouts.PlanLayout, request, seconds=PLAN_SECONDS)
-    _show(planned, sink)
+    _print_plan(planned, sink)
 
 
 @app.command(epilog="Example: dwctl layout apply --plan 5f0c1d2e3b4a5968")
@@ -102,10 +102,10 @@ def revert(
     request = client.layout_pb.PlanLayoutRequest(revert=True, revert_epoch=epoch, dry_run=dry_run)
     planned = (client.ask if dry_run else client.change)(client.layouts.PlanLayout, request, seconds=PLAN_SECONDS)
     if dry_run or not planned.changes:
-        _show(planned, sink)
+        _print_plan(planned, sink)
         return
     if not sink.as_json:
-        _show(planned, sink)
+        _print_plan(planned, sink)
     confirm("Apply this layout?", yes=yes)
     _apply(client, planned.hash, sink, force=force)
 
@@ -161,7 +161,7 @@ def _apply(client: Client, digest: str, sink: Output, *, force: bool) -> None:
     )
 
 
-def _show(planned: layout_pb2.LayoutPlan, sink: Output) -> None:
+def _print_plan(planned: layout_pb2.LayoutPlan, sink: Output) -> None:
     if sink.as_json:
         sink.value(as_document(planned), "")
         return

@@ -70,7 +70,7 @@ def events(
         )
     with admin(context) as client:
         if event:
-            _show_chain(client, event, sink)
+            _show_causes_and_effects(client, event, sink)
             return
         reply = _fetch_latest(client, filters, (LIMIT_MAX if since else LATEST_DEFAULT) if limit is None else limit)
     if follow:
@@ -120,7 +120,10 @@ def _fetch_latest(client: Client, filters: dict[str, Any], limit: int) -> events
 
 
 def _follow(context: str | None, filters: dict[str, Any], first: events_pb2.ListEventsReply, sink: Output) -> None:
-    """Prints each event once and in order, even after a failover, because all nodes use the same event numbers."""
+    """Prints new events until interrupted, each once and in order.
+
+    This holds even after a failover to another node, because all nodes use the same event numbers.
+    """
     after, last_notice = first.newest, ""
 
     def print_new(client: Client) -> bool:
@@ -155,7 +158,7 @@ def _parse_event_number(event: str) -> int:
     return parse_event_name(event) if event else 0
 
 
-def _show_chain(client: Client, event: str, sink: Output) -> None:
+def _show_causes_and_effects(client: Client, event: str, sink: Output) -> None:
     reply = client.ask(client.events.GetEvent, client.events_pb.GetEventRequest(id=event))
     shown = reply.event
     lines = [event_line(shown), f"  kind: {shown.kind} ({shown.severity})"]

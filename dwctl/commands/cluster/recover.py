@@ -27,7 +27,7 @@ app = typer.Typer(
 )
 APPLY_SECONDS = 900.0
 PLAN_SECONDS = 30.0
-"""Allows for a short wait on each lost node."""
+"""The timeout for planning, which allows for a short wait on each lost node."""
 PLACES_MAX = 64
 """The maximum number of addresses that a node accepts."""
 

@@ -70,7 +70,10 @@ def _encode_key(at: str) -> str:
 
 
 def _fetch_load_median(client: Client, sink: Output, shard: int, *, force: bool) -> str:
-    """Returns the load median in hex, or nothing to use the key median. Raises SafetyRefused for a single hot key."""
+    """Returns the key that divides the shard's load in half, in hex.
+
+    An empty string means to split at the median key instead. Raises SafetyRefused for a single hot key, unless forced.
+    """
     reply = client.ask(client.shards.ShowShard, client.shards_pb.ShowShardRequest(shard=shard))
     if reply.spread == "single key" and not force:
         hint = "cache that key or spread it over several; or pass --force to split at the key median, or --at KEY"

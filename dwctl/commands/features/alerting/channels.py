@@ -100,10 +100,10 @@ def add(
         secret_url=url,
         endpoint=endpoint,
         eu=eu,
-        severities=_split(severity),
+        severities=_split_commas(severity),
         matchers=match,
         reports=reports,
-        networks=_split(allow_network),
+        networks=_split_commas(allow_network),
         authority=read_authority(ca),
         opsgenie=opsgenie if opsgenie.ListFields() else None,
         email=email if email.ListFields() else None,
@@ -195,7 +195,7 @@ def try_out(
         raise typer.Exit(Exit.FAILED)
 
 
-def _split(texts: Texts) -> list[str]:
+def _split_commas(texts: Texts) -> list[str]:
     return [part for text in texts or () for part in text.split(",")]
 
 

@@ -68,28 +68,28 @@ def set_(
         raise InvalidArgument("dwctl.usage", "nothing to change", hint=hint)
     times = {"for_seconds": duration, "resolve_seconds": resolve_after}
     seconds = {name: min(parse_duration(text), 1 << 31) for name, text in times.items() if text}
-    _tune(client, sink, name=rule, threshold=threshold, severity=severity, **seconds)
+    _update_rule(client, sink, name=rule, threshold=threshold, severity=severity, **seconds)
 
 
 @app.command(epilog="Example: dwctl alert rules disable NodeDown")
 def disable(client: Client, sink: Output, rule: RuleArgument) -> None:
     """Stop evaluating a rule. Its open alerts are resolved."""
-    _tune(client, sink, name=rule, disabled=True)
+    _update_rule(client, sink, name=rule, disabled=True)
 
 
 @app.command(epilog="Example: dwctl alert rules enable NodeDown")
 def enable(client: Client, sink: Output, rule: RuleArgument) -> None:
     """Enable a disabled rule."""
-    _tune(client, sink, name=rule, disabled=False)
+    _update_rule(client, sink, name=rule, disabled=False)
 
 
 @app.command(epilog="Example: dwctl alert rules reset NodeDown")
 def reset(client: Client, sink: Output, rule: RuleArgument) -> None:
     """Reset a rule to its built-in defaults."""
-    _tune(client, sink, name=rule, reset=True)
+    _update_rule(client, sink, name=rule, reset=True)
 
 
-def _tune(client: Client, sink: Output, **fields: Any) -> None:
+def _update_rule(client: Client, sink: Output, **fields: Any) -> None:
     tuned = client.change(client.alerts.TuneAlertRule, client.alerts_pb.TuneAlertRuleRequest(**fields))
     _print(sink, tuned)
 

@@ -101,7 +101,7 @@ def _fetch_latest(client: Client, conditions: dict[str, Any], limit: int, cursor
 
 
 def _follow(context: str | None, conditions: dict[str, Any], cursor: int, sink: Output) -> None:
-    """Prints each record once and in order, whichever node sends it."""
+    """Prints new audit records until interrupted, each once and in order, even after switching to another node."""
     last_code = ""
 
     def print_new(client: Client) -> None:
@@ -145,7 +145,10 @@ def _format_row(record: audit_pb2.AuditRecord) -> tuple[str, ...]:
 
 
 def _describe_grant(record: audit_pb2.AuditRecord) -> str:
-    """Returns text like "by jane for treatment". Parses only the end of the detail, as callers control the rest."""
+    """Describes who accessed the data and for what purpose, such as "by jane for treatment".
+
+    Only the end of the record's `detail` is parsed, because clients control the rest.
+    """
     if not record.purpose:
         return ""
     match = _GRANTED.search(record.detail) if record.kind != "admin" else None

@@ -88,7 +88,10 @@ def _verify_cluster(
     *,
     ask_anchors: bool,
 ) -> None:
-    """Verifies the cluster's audit log. Reads the anchors first, so that the export covers all their roots."""
+    """Verifies the cluster's audit log.
+
+    The anchors (external copies of its Merkle roots) are read first, so that the export covers all their roots.
+    """
     status = client.ask(client.audit.GetAuditStatus, client.audit_pb.GetAuditStatusRequest())
     unread: list[str] = []
     for held in client.stream(client.audit.ReadAnchors, client.audit_pb.ReadAnchorsRequest()) if ask_anchors else ():

@@ -70,7 +70,7 @@ class Choice(NamedTuple):
 
 
 class Opened:
-    """Runs offline commands on one repository and prints the results. Any lines that a method returns are problems."""
+    """Runs offline commands on one repository and prints the results. Methods return the problems they found."""
 
     def __init__(self, location: str, identity: Path, sink: Output) -> None:
         self._location, self._identity, self._sink = location, identity, sink
@@ -177,11 +177,14 @@ class Opened:
 
     @asynccontextmanager
     async def _reading(self) -> AsyncIterator[Repository]:
-        """Opens the repository, and warns if it changed meanwhile. Readers take no lock, so a prune may run."""
+        """Yields the open repository, and afterwards warns if it changed while it was being read.
+
+        Readers take no lock, so a prune may run concurrently.
+        """
         async with _open_repository(self._location, self._identity) as repository:
             generation = repository.config.generation
 
-            async def note_prune() -> None:
+            async def warn_if_changed() -> None:
                 with suppress(DwError):
                     if (await repository.reload()).generation != generation:
                         self._sink.note(
@@ -191,9 +194,9 @@ class Opened:
             try:
                 yield repository
             except Corrupt:
-                await note_prune()
+                await warn_if_changed()
                 raise
-            await note_prune()
+            await warn_if_changed()
 
     async def _read_disabled_keys(self, reader: Reader, view: View, *, required: bool) -> set[str]:
         try:

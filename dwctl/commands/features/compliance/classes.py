@@ -79,7 +79,7 @@ def classes(
     retained = {entry.data_class for entry in reply.retentions} | {entry.data_class for entry in reply.holds}
     labels = [client.classes_pb.ClassLabel(data_class=entry) for entry in sorted(retained)]
     cluster = client.classes_pb.BucketClasses(labels=labels, retentions=reply.retentions, holds=reply.holds)
-    _show(sink, [*rows, *_format_rows(cluster, "(all buckets)")], as_document(reply))
+    _print_labels(sink, [*rows, *_format_rows(cluster, "(all buckets)")], as_document(reply))
 
 
 @app.command(epilog="Example: dwctl compliance retain phi 6y")
@@ -201,7 +201,11 @@ def dismiss(client: Client, sink: Output, name: ProposalArgument) -> None:
 def _confirm_and_enforce(
     client: Client, sink: Output, change: classes_pb2.ClassifyRequest, *, enforce: bool, yes: bool
 ) -> Iterator[None]:
-    """Asks for all confirmations before the `with` block assigns the class. Afterwards, enables its framework."""
+    """Wraps a block that assigns a data class.
+
+    Asks for all confirmations before the block. With `enforce`, enables the class's compliance framework, if it has
+    one, after the block.
+    """
     _confirm_change(client, yes=yes, classify=change)
     framework = FRAMEWORKS.get(change.label.data_class.lower())
     if framework is None or not enforce:
@@ -230,14 +234,16 @@ def _confirm_change(client: Client, warning: str = "", *, yes: bool, **change: A
 
 
 def _show_changes(sink: Output, changes: classes_pb2.ClassChanges) -> None:
-    _show(sink, [row for entry in changes.buckets for row in _format_rows(entry, entry.bucket)], as_document(changes))
+    _print_labels(
+        sink, [row for entry in changes.buckets for row in _format_rows(entry, entry.bucket)], as_document(changes)
+    )
     if changes.gain_lock:
         sink.note(f"versioning and object lock are now enabled on {first_few(changes.gain_lock)}")
     for warning in changes.warnings:
         sink.note(f"warning: {warning}")
 
 
-def _show(sink: Output, rows: list[tuple[str, ...]], document: dict[str, Any]) -> None:
+def _print_labels(sink: Output, rows: list[tuple[str, ...]], document: dict[str, Any]) -> None:
     columns = ("bucket", "class", "prefix", "tag", "retention", "holds")
     sink.table(table("labels", columns, rows), document)
 

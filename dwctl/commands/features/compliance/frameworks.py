@@ -54,7 +54,7 @@ def enable(
         return
     confirm_framework(plan, sink, yes=yes)
     reply = client.change(client.compliance.EnableFramework, request, seconds=TEST_SECONDS)
-    _show(sink, reply, f"{plan.title} is enabled")
+    _print_checks(sink, reply, f"{plan.title} is enabled")
 
 
 @app.command(epilog='Example: dwctl compliance disable hipaa --bucket phi --reason "holds test data only"')
@@ -81,7 +81,7 @@ def status(
     """Show which checks are violated, not assessed or enforced, and since when."""
     request = client.compliance_pb.ComplianceStatusRequest(framework=framework, bucket=bucket)
     reply = client.ask(client.compliance.GetComplianceStatus, request)
-    _show(sink, reply, proofs=proofs)
+    _print_checks(sink, reply, proofs=proofs)
 
 
 @app.command("test", epilog="Example: dwctl compliance test hipaa")
@@ -96,7 +96,7 @@ def run_tests(
     with admin(context) as client:
         request = client.compliance_pb.ComplianceStatusRequest(framework=framework, bucket=bucket)
         reply = client.change(client.compliance.RunSelfTests, request, seconds=TEST_SECONDS)
-    _show(sink, reply, proofs=proofs)
+    _print_checks(sink, reply, proofs=proofs)
     if violated := sum(check.state == State.VIOLATED for check in reply.checks):
         raise DwError(
             "compliance.violated",
@@ -128,7 +128,7 @@ def _describe_plan(plan: pb.FrameworkPlan) -> Iterator[str]:
             yield from (heading, *(f"  {line}" for line in lines))
 
 
-def _show(sink: Output, reply: pb.ComplianceStatus, *first: str, proofs: bool = False) -> None:
+def _print_checks(sink: Output, reply: pb.ComplianceStatus, *first: str, proofs: bool = False) -> None:
     """Prints the checks, worst first. Reasons and proofs follow the table, because they are too long for a cell."""
     checks = sorted(reply.checks, key=lambda result: _SEVERITY_RANKS.get(result.state, 0), reverse=True)
     sink.table(_build_table(checks), as_document(reply))

@@ -190,8 +190,10 @@ class Supervisor:
         self._save_activation(stints.record_crash(self._activation, how))
 
     def _check_readiness(self, daemon: DaemonProcess) -> float | None:
-        """Falls back if a new release misses its readiness deadline. Returns the next wake-up time, or None to continue
-        at once.
+        """Falls back to the previous release if a new release misses its readiness deadline.
+
+        A release that has been ready before has no deadline, and may wait for its cluster forever. Returns the next
+        wake-up time, or None to continue at once.
         """
         if self._activation.standing is not ActivationStatus.PROBATION or self._activation.was_ready:
             return math.inf
@@ -240,6 +242,7 @@ class Supervisor:
             _log.error("cannot record the active slot", error=error.message)
 
     def _take(self, activation: ActivationRecord) -> None:
+        """Applies the record in memory, and resets the restart backoff if the release changed."""
         if activation.release != self._activation.release:
             _log.info("switching", release=activation.release, previous=self._activation.release)
             self._pause_seconds = self._start_at = 0.0
