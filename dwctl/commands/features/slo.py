@@ -149,7 +149,7 @@ def report(
 
 
 def _format_status_row(slo: pb.ObjectiveStanding) -> tuple[str, ...]:
-    rates = {burn.window: _rate(burn.rate) for burn in slo.burn if burn.HasField("rate")}
+    rates = {burn.window: _format_burn_rate(burn.rate) for burn in slo.burn if burn.HasField("rate")}
     return (
         slo.objective.name,
         slo.state,
@@ -172,7 +172,7 @@ def _format_explanation(reply: pb.ObjectiveExplanation) -> Iterator[str]:
         yield f"budget left: {minutes}{_format_percent(slo.budget_left, 1)}"
     else:
         yield f"no data was recorded {period}"
-    if rates := [f"{_rate(burn.rate)} over {burn.window}" for burn in slo.burn if burn.HasField("rate")]:
+    if rates := [f"{_format_burn_rate(burn.rate)} over {burn.window}" for burn in slo.burn if burn.HasField("rate")]:
         yield f"burn rate: {', '.join(rates)}"
     if slo.excluded_total:
         yield f"excluded: {_format_bad_count(slo.excluded_bad, slo.excluded_total, unit)}"
@@ -217,7 +217,7 @@ def _format_percent(share: float, digits: int) -> str:
     return f"{percent_down(share, digits):.{digits}f}%"
 
 
-def _rate(rate: float) -> str:
+def _format_burn_rate(rate: float) -> str:
     return f"{rate:.1f}x" if rate < 100 else f"{rate:.0f}x"
 
 

@@ -63,7 +63,7 @@ def create(client: Client, sink: Output, name: NameArgument) -> None:
     sink.value(
         as_document(key), f"created key {name}\nnext: dwctl bucket set BUCKET --encryption on --named-key {name}"
     )
-    _warn_of_regions(sink, key.region_warning)
+    _print_region_warnings(sink, key.region_warning)
 
 
 @app.command(epilog="Example: dwctl keyring vault payroll https://vault:8200 --key transit/dwd --secret-file token")
@@ -97,7 +97,7 @@ def vault(
     saved = client.change(client.keys.PutVaultKey, request, seconds=VAULT_SECONDS)
     warning = f"\nwarning: {saved.token_warning}" if saved.token_warning else ""
     sink.value(as_document(saved), f"key {name} {action}; its objects need {saved.vault}{warning}")
-    _warn_of_regions(sink, saved.region_warning)
+    _print_region_warnings(sink, saved.region_warning)
 
 
 @app.command(epilog="Example: dwctl keyring enable payroll")
@@ -138,9 +138,9 @@ def _set_enabled(client: Client, sink: Output, name: str, *, enabled: bool) -> N
     sink.value(as_document(key), f"key {name} is {'enabled' if enabled else 'disabled'}")
     if key.warning:
         sink.note(key.warning)
-    _warn_of_regions(sink, key.region_warning)
+    _print_region_warnings(sink, key.region_warning)
 
 
-def _warn_of_regions(sink: Output, warnings: str) -> None:
+def _print_region_warnings(sink: Output, warnings: str) -> None:
     for line in warnings.splitlines():
         sink.note(f"warning: {line}")

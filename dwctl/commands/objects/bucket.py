@@ -179,29 +179,29 @@ def set_(
         sink.value(as_document(reply), "\n".join((f"bucket {name}: audit {audit}", *node_lines(reply.pending))))
         return
     if not sets_documents:
-        sink.value(*_set_at_rest(client, name, compression, encryption, named_key))
+        sink.value(*_set_storage_settings(client, name, compression, encryption, named_key))
         return
     from dwctl.commands.objects.bucket_documents import build_documents, check_documents, set_documents
 
     documents = build_documents(versioning, object_lock, files)
     check_documents(client, name, documents, allow_public=allow_public)
     stored, text = (
-        _set_at_rest(client, name, compression, encryption, named_key)
+        _set_storage_settings(client, name, compression, encryption, named_key)
         if sets_storage
-        else (_read_at_rest(client, name), "")
+        else (_fetch_storage_settings(client, name), "")
     )
     set_documents(client, name, documents, allow_public=allow_public)
     changes = ", ".join(f"{kind} {'set' if document else 'removed'}" for kind, document in documents.items())
     sink.value({**stored, "changed": list(documents)}, f"{text}\nbucket {name}: {changes}".lstrip())
 
 
-def _read_at_rest(client: Client, name: str) -> dict[str, Any]:
+def _fetch_storage_settings(client: Client, name: str) -> dict[str, Any]:
     bucket = client.ask(client.stub.GetBucket, client.pb.GetBucketRequest(name=name))
     fields = {key: getattr(bucket, key) for key in ("name", "compression", "encryption", "named_key")}
     return as_document(client.keys_pb.BucketAtRest(**fields))
 
 
-def _set_at_rest(
+def _set_storage_settings(
     client: Client, name: str, compression: str, encryption: str, named_key: str
 ) -> tuple[dict[str, Any], str]:
     request = client.keys_pb.SetBucketAtRestRequest(

@@ -20,7 +20,10 @@ _STATES = ("enabled", "suspended")
 
 
 def build_documents(versioning: str, lock: str, files: Mapping[str, str]) -> dict[str, str]:
-    """Returns the documents by kind, in the order in which they are set. Raises InvalidArgument."""
+    """Converts the options to S3 configuration documents, keyed by kind and in the order in which they are set.
+
+    Raises InvalidArgument.
+    """
     documents = {}
     if versioning and versioning not in _STATES:
         raise InvalidArgument("dwctl.usage", "invalid --versioning", hint=f"use {' or '.join(_STATES)}")
@@ -34,7 +37,7 @@ def build_documents(versioning: str, lock: str, files: Mapping[str, str]) -> dic
 
 
 def check_documents(client: Client, bucket: str, documents: Mapping[str, str], *, allow_public: bool) -> None:
-    """Has the node validate every document. Raises InvalidArgument, NotFound and Conflict."""
+    """Asks the node to validate each document without storing it. Raises InvalidArgument, NotFound or Conflict."""
     messages, service = client.configuration_pb, client.configuration
     stored = client.ask(service.GetBucketConfiguration, messages.GetBucketConfigurationRequest(bucket=bucket))
     if stored.object_lock and documents.get("versioning") == format_versioning("suspended"):
@@ -49,9 +52,10 @@ def check_documents(client: Client, bucket: str, documents: Mapping[str, str], *
 
 
 def set_documents(client: Client, bucket: str, documents: Mapping[str, str], *, allow_public: bool) -> None:
-    """Stores the documents on the bucket.
+    """Stores the configuration documents on the bucket.
 
-    The policy goes first, because it needs the highest role and can name users who do not exist.
+    The policy is stored first because it is the likeliest to be rejected. It needs the highest operator role, and can
+    name users who do not exist.
     """
     messages, service = client.configuration_pb, client.configuration
     if "policy" in documents:

@@ -123,7 +123,11 @@ def minio(
     confirm("migrate minio: continue?", yes=options.yes)
     for _, step in plan.steps:
         step()
-    advice = _finish(plan, transfers, due, at_source, finished) if options.finish else _copy(transfers, due)
+    advice = (
+        _finish_migration(plan, transfers, due, at_source, finished)
+        if options.finish
+        else _copy_and_mirror(transfers, due)
+    )
     results = [f"{bucket}: {result}" for bucket, result in transfers.results.items()]
     sink.value({**summary, "buckets": transfers.results}, "\n".join([*results, advice]))
 
@@ -144,14 +148,16 @@ def _require_acceptable(plan: Plan, *, accepts_omissions: bool) -> None:
         raise SafetyRefused("migrate.omissions", message, hint="change that in MinIO, or pass --accept-omissions")
 
 
-def _copy(transfers: Transfers, buckets: list[str]) -> str:
+def _copy_and_mirror(transfers: Transfers, buckets: list[str]) -> str:
     unmirrored = transfers.copy(buckets, MIRROR_SECONDS)
     _require_complete(transfers)
     limit_note = f"only {MIRRORS_MAX} buckets are mirrored; repeat the command to update {first_few(unmirrored)}\n"
     return f"{limit_note if unmirrored else ''}next: stop writing to MinIO, and repeat the command with --finish"
 
 
-def _finish(plan: Plan, transfers: Transfers, buckets: list[str], at_source: set[str], finished: set[str]) -> str:
+def _finish_migration(
+    plan: Plan, transfers: Transfers, buckets: list[str], at_source: set[str], finished: set[str]
+) -> str:
     for bucket in transfers.finish(buckets, transfers.list_mirrored_buckets() - at_source, finished):
         for step in (step for name, step in plan.final_steps if name == bucket):
             step()

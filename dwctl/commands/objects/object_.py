@@ -50,7 +50,7 @@ def put(
     with admin(context) as client, sink.progress() as progress:
         task = progress.add_task(f"put {escape_invisible(key)}", total=size)
 
-        def parts() -> Iterator[admin_pb2.PutObjectRequest]:
+        def stream_requests() -> Iterator[admin_pb2.PutObjectRequest]:
             head = client.pb.PutObjectRequest.Head(
                 bucket=bucket, key=key, size=size, content_type=content_type, only_if_absent=if_absent
             )
@@ -60,7 +60,7 @@ def put(
                     yield client.pb.PutObjectRequest(chunk=chunk)
                     progress.advance(task, len(chunk))
 
-        stored = client.change(client.stub.PutObject, parts(), seconds=None)
+        stored = client.change(client.stub.PutObject, stream_requests(), seconds=None)
     sink.value(
         as_document(stored),
         f"stored {stored.bucket}/{escape_invisible(stored.key)}: {format_bytes(stored.size)}, etag {stored.etag}",
@@ -104,7 +104,10 @@ def download(parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, f
 def _receive_chunks(
     parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, on_size: object
 ) -> Iterator[bytes]:
-    """Yields the object's chunks. Raises Corrupt if the size or single-part MD5 differs from the header."""
+    """Yields the object's chunks, and verifies them against the metadata that the node sent first.
+
+    Raises Corrupt if the size differs, or if the MD5 of a single-part object differs from its ETag.
+    """
     expected: admin_pb2.Object | None = None
     received, digest = 0, hashlib.md5(usedforsecurity=False)
     for part in parts:

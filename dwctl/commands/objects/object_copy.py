@@ -101,7 +101,10 @@ def cp(
 
 
 def _parse_location(text: str, *, recursive: bool) -> tuple[str, str] | None:
-    """Splits a dwd:// URL into bucket and key, or returns None for a local path. A prefix gets a trailing slash."""
+    """Splits a dwd:// URL into bucket and key, or returns None for a local path.
+
+    With `recursive`, a non-empty key is a prefix and gets a trailing slash.
+    """
     if text.startswith("s3://"):
         raise InvalidArgument(
             "dwctl.cp_scheme",

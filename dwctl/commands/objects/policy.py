@@ -98,12 +98,17 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
 
 
 def read_policy(file: str) -> str:
-    """Reads a policy file. An empty file becomes a space, so the node rejects it instead of assuming no policy."""
+    """Reads a policy file.
+
+    Returns a space for an empty file. The node rejects a space as invalid, whereas an empty string would mean no
+    policy.
+    """
     with convert_file_errors(file):
         return read_text(file) or " "
 
 
 def warn_of_absent_keys(sink: Output, keys: Sequence[str]) -> None:
+    """Warns that a policy uses condition keys that no request to dwd ever has."""
     if keys:
         sink.note(f"warning: no request to dwd has {', '.join(keys)}, so such a condition always gives the same result")
 

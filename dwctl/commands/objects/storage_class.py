@@ -23,7 +23,7 @@ app = typer.Typer(no_args_is_help=True)
 def list_(client: Client, sink: Output) -> None:
     """List storage classes, and how each is stored in a bucket with default settings."""
     reply = client.ask(client.lifecycle.ListStorageClasses, client.lifecycle_pb.ListStorageClassesRequest())
-    _print(sink, reply)
+    _print_storage_classes(sink, reply)
 
 
 @app.command(
@@ -45,10 +45,10 @@ def set_(
     wanted = "" if profile == DEFAULT else profile
     request = client.lifecycle_pb.SetStorageClassRequest(name=name, profile=wanted, depot=remote)
     reply = client.change(client.lifecycle.SetStorageClass, request)
-    _print(sink, reply)
+    _print_storage_classes(sink, reply)
 
 
-def _print(sink: Output, reply: lifecycle_pb2.ListStorageClassesReply) -> None:
+def _print_storage_classes(sink: Output, reply: lifecycle_pb2.ListStorageClassesReply) -> None:
     columns = (
         "class",
         "profile",

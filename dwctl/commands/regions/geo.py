@@ -81,10 +81,10 @@ def lag(
     """Show replication lag per bucket, or which regions have a key's versions."""
     if key:
         changes = client.ask(client.geo.KeyLag, client.geo_pb.GeoSelection(bucket=bucket, key=key))
-        _print_truncated(sink, geo_page.changes("other region stores the bucket", changes.changes), changes)
+        _print_result_page(sink, geo_page.changes("other region stores the bucket", changes.changes), changes)
     else:
         backlogs = client.ask(client.geo.GeoLag, client.geo_pb.GeoLagRequest(bucket=bucket, by_shard=by_shard))
-        _print_truncated(sink, geo_page.backlogs(backlogs), backlogs)
+        _print_result_page(sink, geo_page.backlogs(backlogs), backlogs)
 
 
 @dead_letters.command("list", epilog="Example: dwctl geo dead-letters list photos --region us")
@@ -93,7 +93,7 @@ def list_(
 ) -> None:
     """List rejected changes and the reasons. They are retried every ten minutes and are never dropped."""
     reply = client.ask(client.geo.ListDeadLetters, client.geo_pb.GeoSelection(bucket=bucket, key=key, region=region))
-    _print_truncated(sink, geo_page.changes("dead letters", reply.changes), reply)
+    _print_result_page(sink, geo_page.changes("dead letters", reply.changes), reply)
 
 
 @dead_letters.command(epilog="Example: dwctl geo dead-letters retry photos")
@@ -128,7 +128,7 @@ def verify(sink: Output, bucket: BucketArgument = "", region: RegionOption = "",
     If they differ, lists the differences and exits 1.
     """
     with admin(context) as client:
-        reply = _compare(client, bucket, region, mend=False)
+        reply = _compare_regions(client, bucket, region, mend=False)
     if bucket and not reply.comparisons:
         raise InvalidArgument("geo.no_peer", f"bucket {bucket} is not replicated between these regions")
     _print_comparisons(sink, reply)
@@ -157,7 +157,7 @@ def sync(
     began = time.monotonic()
     seconds = parse_duration(f"{timeout}s" if timeout.isdecimal() else timeout)
     with admin(context) as client:
-        first = latest = _compare(client, bucket, region, mend=True)
+        first = latest = _compare_regions(client, bucket, region, mend=True)
         pause = max(WAIT_SECONDS_MIN, time.monotonic() - began)
         if missing := sum(comparison.missing for comparison in first.comparisons):
             sink.note(f"missing versions being resent: {missing}")
@@ -169,7 +169,7 @@ def sync(
             if latest is first:
                 sink.note(f"waiting for {awaited}")
             time.sleep(pause)
-            latest = _compare(client, bucket, region, mend=True)
+            latest = _compare_regions(client, bucket, region, mend=True)
     _print_comparisons(sink, latest)
     if any(comparison.trouble or comparison.refused or comparison.damaged for comparison in latest.comparisons):
         raise typer.Exit(Exit.FAILED)
@@ -216,7 +216,7 @@ def _fetch_status(client: Client) -> geo_pb2.GeoStatusReply:
     return client.ask(client.geo.GeoStatus, client.geo_pb.GeoStatusRequest())
 
 
-def _compare(client: Client, bucket: str, region: str, *, mend: bool) -> geo_pb2.CompareRegionsReply:
+def _compare_regions(client: Client, bucket: str, region: str, *, mend: bool) -> geo_pb2.CompareRegionsReply:
     """Compares the regions page by page, and merges the pages into one comparison per bucket and region."""
     call, method = (client.change, client.geo.SyncRegions) if mend else (client.ask, client.geo.VerifyRegions)
     request = client.geo_pb.CompareRegionsRequest(bucket=bucket, region=region)
@@ -246,7 +246,7 @@ def _merge_comparison(total: geo_pb2.BucketComparison, earlier: geo_pb2.BucketCo
 
 
 def _describe_pending(reply: geo_pb2.CompareRegionsReply, began_unix_ms: int) -> str:
-    """Describes the first thing that is not in sync, or returns an empty string.
+    """Describes the first region error or unreplicated change in the reply. Returns an empty string if there is none.
 
     Writes after `began_unix_ms` are ignored, because otherwise a busy bucket would never finish.
     """
@@ -276,7 +276,7 @@ def _print_comparisons(sink: Output, reply: geo_pb2.CompareRegionsReply) -> None
         sink.note("to see rejected changes, run `dwctl geo dead-letters list` in the sending region")
 
 
-def _print_truncated(sink: Output, rows: Table, reply: geo_pb2.GeoChanges | geo_pb2.GeoLagReply) -> None:
+def _print_result_page(sink: Output, rows: Table, reply: geo_pb2.GeoChanges | geo_pb2.GeoLagReply) -> None:
     sink.table(rows, as_document(reply))
     if reply.more:
         sink.note("more entries exist than are shown")

@@ -311,7 +311,11 @@ def _find_decision(client: Client, bucket: str, key: str, id_: str) -> pb.Confli
 
 
 def _repeat_choice(decision: pb.ConflictOutcome, conflict: pb.ConflictInfo) -> str:
-    """Returns the choice that repeats an earlier decision, even if the two regions have swapped sides."""
+    """Returns which side of `conflict` to keep in order to repeat an earlier decision.
+
+    If the decision kept one region's version, the same region's version is chosen, whether it is now "current" or
+    "loser".
+    """
     swapped = {"current": "loser", "loser": "current"}.get(decision.kept, decision.kept)
     return decision.kept if conflict.loser.region == decision.loser_region else swapped
 

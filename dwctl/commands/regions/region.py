@@ -49,7 +49,7 @@ def init(
     request = client.regions_pb.InitRegionRequest(name=name, endpoints=endpoints, priority=priority, untried=untried)
     region = client.change(client.regions.InitRegion, request)
     sink.value(as_document(region), f"{_summarize_region(region)}\nnext: dwctl region invite NAME")
-    _note_ignored_endpoints(sink, region, endpoints)
+    _warn_of_ignored_endpoints(sink, region, endpoints)
 
 
 @app.command(epilog="Example: dwctl region invite us --minutes 30")
@@ -98,7 +98,7 @@ def join(
         )
         request = client.regions_pb.JoinRegionRequest(token=token, endpoints=endpoints, untried=untried)
         region = client.change(client.regions.JoinRegion, request, seconds=PLAN_SECONDS)
-        _note_ignored_endpoints(sink, region, endpoints)
+        _warn_of_ignored_endpoints(sink, region, endpoints)
         if region.job:
             job = client.ask(client.jobs.GetJob, client.jobs_pb.GetJobRequest(job=region.job))
             for line in (*job.lines, *job.estimates):
@@ -306,7 +306,7 @@ def _set_paused(client: Client, sink: Output, name: str, *, paused: bool) -> Non
     sink.value(as_document(region), _summarize_region(region))
 
 
-def _note_ignored_endpoints(sink: Output, region: regions_pb2.RegionInfo, endpoints: list[str] | None) -> None:
+def _warn_of_ignored_endpoints(sink: Output, region: regions_pb2.RegionInfo, endpoints: list[str] | None) -> None:
     if endpoints and set(endpoints) != set(region.endpoints):
         sink.note(
             f"this cluster is already a region, so its endpoints were not changed; see `dwctl region set {region.name}`"

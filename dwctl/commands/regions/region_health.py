@@ -30,20 +30,20 @@ def health(
     """
     if not watch:
         with admin(context) as client:
-            _print(sink, _fetch_health(client))
+            _print_health(sink, _fetch_health(client))
         return
     console, answers = sink.console(), follow(lambda: admin(context), _fetch_health)
     if console.is_terminal and not sink.as_json:
         show(console, answers, lambda reply, _height: _render_page(reply, console.width))
     for answer in reporting_errors(sink, answers):
-        _print(sink, answer)
+        _print_health(sink, answer)
 
 
 def _fetch_health(client: Client) -> ShowRegionHealthReply:
     return client.ask(client.failovers.ShowRegionHealth, client.failover_pb.ShowRegionHealthRequest())
 
 
-def _print(sink: Output, reply: ShowRegionHealthReply) -> None:
+def _print_health(sink: Output, reply: ShowRegionHealthReply) -> None:
     sink.table(_build_table(reply), as_document(reply))
     for line in _list_findings(reply):
         sink.note(line)

@@ -16,7 +16,7 @@ from dwd.base.terminal import width_of
 
 EXAMPLE = "Example: dwctl doctor; dwctl doctor --skip one-zone --skip plain-http"
 PIPE_COLUMNS = 10_000
-"""Piped output is not wrapped, so that grep finds whole sentences."""
+"""The line width for piped output. It is wide enough that nothing wraps, so grep finds whole sentences."""
 
 
 def doctor(

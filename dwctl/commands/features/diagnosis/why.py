@@ -17,7 +17,7 @@ _RESOURCE_HELP = (
     "ambiguous, prefix it with its kind, as in bucket/n2."
 )
 WHY_SECONDS = 2 * STATUS_SECONDS
-"""Allows for two steps: the node fetches the status, then the resource and its events."""
+"""The request timeout. It covers two steps: the node fetches the cluster status, then the resource and its events."""
 
 
 def why(client: Client, sink: Output, thing: Annotated[str, typer.Argument(metavar="ID", help=_RESOURCE_HELP)]) -> None:

@@ -37,7 +37,7 @@ def format_metric_value(value: float, unit: str) -> str:
 
 
 def format_exact_value(value: float) -> str:
-    """Renders a value in its metric's own unit, for programs."""
+    """Formats a value for scripts to read, without scaling it or adding a unit."""
     return f"{value:.15g}"
 
 
@@ -53,7 +53,7 @@ def describe_aggregation(query: metrics_pb2.MetricQuery, step_seconds: int) -> s
 
 
 def values_of(series: metrics_pb2.MetricSeries, reply: metrics_pb2.QueryMetricsReply) -> list[float | None]:
-    """Returns a value for each point of the span, and None for each gap."""
+    """Returns the series' value at each step of the reply's time range, with None where no data was recorded."""
     by_time = {point.unix_ms: point.value for point in series.points}
     return [
         by_time.get(unix_ms)

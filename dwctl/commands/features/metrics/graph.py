@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 STYLES = ("cyan", "yellow", "magenta", "green", "red", "bold")
 FIGURE_CHARS = 12
 ROWS_APART = 7
-"""The height of each plot, where series are drawn one below the other."""
+"""The maximum height of each plot when every series gets a separate plot."""
 
 
 def graph(reply: metrics_pb2.QueryMetricsReply, *, width: int, rows: int, coloured: bool) -> list[Line]:

@@ -32,7 +32,10 @@ class Curve:
 
 
 def plot(curves: Sequence[Curve], unit: str, times_ms: tuple[int, int], *, width: int, rows: int) -> list[Line]:
-    """Returns about `rows` lines and the time axis, none wider than `width`. The first curve lies on top."""
+    """Draws the curves as about `rows` lines of text, followed by the time axis. No line is wider than `width`.
+
+    Where curves overlap, the first curve is drawn on top.
+    """
     known = [value for curve in curves for value in curve.values if value is not None]
     ticks = _choose_ticks(min(0.0, *known), max(0.0, *known), unit, most=max(2, rows // 3))
     rows_per_tick = max(1, (rows - 1) // (len(ticks) - 1))

@@ -27,7 +27,10 @@ def run_sql_prompt(run: Callable[[str], None], sink: Output) -> None:
 
 @contextmanager
 def _enable_line_editing() -> Iterator[None]:
-    """Loads the history and saves it on exit. Does nothing if Python was built without readline."""
+    """Enables readline, loads the query history, and saves the history on exit.
+
+    Does nothing if Python was built without readline.
+    """
     try:
         import readline
     except ImportError:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import sql_pb2
 
 CALL_SECONDS = 2 * 3_600.0
-"""The node's own timeout ends a query long before this."""
+"""The client's timeout for a query. The node's own timeout ends a query long before this timeout expires."""
 
 
 @frozen
@@ -96,7 +96,10 @@ def _print_replies(replies: Iterator[sql_pb2.RunQueryReply], printer: Printer, s
 
 
 class _ProgressBar:
-    """A progress bar that opens at the first progress message, so quick queries avoid flicker and importing rich."""
+    """A progress bar that opens only when the first progress message arrives.
+
+    Quick queries therefore cause no flicker and do not import `rich`.
+    """
 
     def __init__(self, sink: Output) -> None:
         self._wanted = sink.form is not Form.QUIET and sys.stderr.isatty()
@@ -121,7 +124,10 @@ class _ProgressBar:
 
 
 def annotate_query_error(error: DwError, text: str) -> DwError:
-    """Returns the error with the offending line. A message may quote data, so it is made safe for the terminal."""
+    """Returns a copy of the error that also shows the offending line of the query, if the position is known.
+
+    The message may quote stored data, so invisible characters are escaped to protect the terminal.
+    """
     lines = [escape_invisible(line.replace("\t", "  ")) for line in error.message.splitlines()]
     position = error.fields.get("position")
     if isinstance(position, int) and 0 < position <= len(text) + 1:

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 NULL = "NULL"
 INCOMPLETE = "error: the result is not complete\n"
 TABLE_ROWS_MAX = 1_000
-"""On a terminal, a longer result is split into several tables."""
+"""The maximum number of rows in one table. On a terminal, a longer result is split into several tables."""
 _NUMBER = re.compile(r"U?(TINY|SMALL|BIG|HUGE)INT|U?INTEGER|BIGNUM|FLOAT|DOUBLE|DECIMAL\([\d, ]+\)")
 
 
@@ -112,7 +112,7 @@ class _Csv(_Lines):
         self._quotes = 0
 
     def _add_lines(self, lines: str) -> None:
-        """Holds lines back while they end within a quoted cell."""
+        """Prints complete CSV records. Lines that end inside a quoted cell are buffered until the quote closes."""
         self._lines.append(lines)
         self._quotes += lines.count('"')
         if self._quotes % 2 == 0:
@@ -124,13 +124,13 @@ class _Json(_Lines):
     """Prints one JSON document on a single line, without parsing the rows."""
 
     def end(self, summary: sql_pb2.QuerySummary) -> None:
-        opening = "" if self._begun else self._opening()
+        opening = "" if self._begun else self._format_document_start()
         print_exact(f'{opening}], "summary": {json.dumps(as_document(summary))}}}')
 
     def _add_lines(self, lines: str) -> None:
-        super()._add_lines((", " if self._begun else self._opening()) + lines[:-1].replace("\n", ", "))
+        super()._add_lines((", " if self._begun else self._format_document_start()) + lines[:-1].replace("\n", ", "))
 
-    def _opening(self) -> str:
+    def _format_document_start(self) -> str:
         head = forms.json_line({"columns": [as_document(column) for column in self._columns]})
         return f'{head[:-1]}, "rows": ['
 

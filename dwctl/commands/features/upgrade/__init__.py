@@ -1,1 +1,1 @@
-"""dwctl upgrade."""
+"""Commands that plan, run and roll back upgrades."""

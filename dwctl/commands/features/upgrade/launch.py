@@ -65,7 +65,10 @@ class Rollout:
     ] = ""
 
     def arguments(self, release: str, hold: str = "", **others: object) -> dict[str, str]:
-        """Returns the arguments of the job, without those that were not given. Raises InvalidArgument."""
+        """Converts the options to arguments for the upgrade job, omitting options that are unset.
+
+        Raises InvalidArgument for an invalid release or duration.
+        """
         times = {"hold": hold, "soak": self.soak, "auto_finalize": self.auto_finalize, "leave": self.drain}
         seconds = {name: parse_duration(text) for name, text in times.items() if text}
         waived = ",".join(sorted(set(self.waive or ())))

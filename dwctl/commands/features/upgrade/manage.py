@@ -35,16 +35,16 @@ def status(
     context: ContextOption = None,
 ) -> None:
     """Show upgrade progress, each node's release and the next step."""
-    ask = partial(upgrade_status, number=number)
+    fetch_status = partial(upgrade_status, number=number)
 
     def show(reply: upgrades_pb2.UpgradeStatus) -> None:
         sink.page(page.status_lines(reply), [page.nodes_table(reply)], as_document(reply))
 
     if not watch:
         with admin(context) as client:
-            show(ask(client))
+            show(fetch_status(client))
         return
-    answers = live_view.follow(lambda: admin(context), ask)
+    answers = live_view.follow(lambda: admin(context), fetch_status)
     if sink.on_terminal:
         console = sink.console()
         live_view.show(console, answers, lambda reply, _lines: page.render_status(reply, console.width))

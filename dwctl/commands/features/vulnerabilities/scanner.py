@@ -38,7 +38,11 @@ if TYPE_CHECKING:
 
 @frozen
 class Target:
-    """The components to scan. A scan is compared with the previous one that had the same `names`."""
+    """The software components to scan.
+
+    `names` identifies the target, so that a scan can be compared with the previous scan of the same target. `gaps`
+    lists the reasons why the list of components is incomplete.
+    """
 
     names: tuple[str, ...]
     components: tuple[Component, ...]
