@@ -50,9 +50,10 @@ def wait_until(
     deadline: float,
     note: Callable[[str], None],
 ) -> dict[str, str]:
-    """Waits until all conditions hold at once, and returns their observed states. Reports unmet conditions to `note`.
+    """Polls until all conditions hold at the same time, and returns the observed state of each.
 
-    At the deadline it raises WaitTimeout, or the last error if no node responds.
+    `looks` maps each condition's text to the function that checks it. Unmet conditions are reported to `note`. At the
+    deadline, raises WaitTimeout, or the last error if no node responds.
     """
     polls = live_view.follow(
         connect, lambda client: {text: check(client) for text, check in looks.items()}, patient=True

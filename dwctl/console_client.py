@@ -29,6 +29,10 @@ def client_tls(ca_file: str | None) -> ssl.SSLContext:
 
 
 def post(origin: str, tls: ssl.SSLContext, form: Mapping[str, str]) -> Mapping[str, Any]:
+    """Posts a form to the console's device sign-in endpoint, and returns the JSON reply.
+
+    Raises Unavailable if the console is unreachable or busy, and Unauthenticated if it rejects the request.
+    """
     parts, headers = urlsplit(origin), {"Origin": origin, "Content-Type": "application/x-www-form-urlencoded"}
     try:
         if parts.scheme == "https":

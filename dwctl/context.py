@@ -49,7 +49,11 @@ class ClusterContext:
 
     @property
     def recovery_epoch(self) -> int:
-        """The highest recovery epoch seen. Nodes with a lower epoch were excluded by a quorum recovery."""
+        """The highest recovery epoch that dwctl has seen for this cluster.
+
+        The epoch increases when the cluster is recovered from a lost quorum. Nodes with a lower epoch were excluded by
+        such a recovery.
+        """
         return int(self.document.get("recovery_epoch", 0))
 
     def with_addresses_first(self, addresses: Iterable[str]) -> ClusterContext:
@@ -208,12 +212,12 @@ def save_current_context(name: str, cluster: Path) -> str:
 
 def _choose_free_name(name: str, cluster: Path) -> str:
     wanted, number = name, 2
-    while not _is_free(wanted, cluster):
+    while not _is_name_available(wanted, cluster):
         wanted, number = f"{name}-{number}", number + 1
     return wanted
 
 
-def _is_free(name: str, cluster: Path) -> bool:
+def _is_name_available(name: str, cluster: Path) -> bool:
     try:
         target = _read_target(config_home() / "contexts" / f"{name}.json")
     except InvalidArgument:

@@ -31,14 +31,19 @@ _IDENTITY = re.compile(r"spiffe://([0-9a-f]{32})/([a-z]+)/([^/]+)")
 
 @frozen
 class Credentials:
-    """Client credentials in PEM. The key never appears in a repr. The role is not here: the cluster stores it."""
+    """An operator's client credentials in PEM.
+
+    The private key never appears in a repr. The operator's role is not included, because the cluster stores roles.
+    """
 
     cluster_id: str
     name: str
     begins_unix_ms: int
     ends_unix_ms: int
     is_of_present_authority: bool
-    """False once the cluster signs with a new authority. The old certificate will then soon be refused."""
+    """Whether the cluster's current certificate authority issued the certificate. If not, nodes will soon refuse the
+    certificate.
+    """
     authority: bytes
     certificate: bytes
     key: bytes = field(repr=False)
@@ -68,7 +73,10 @@ def load_credentials(context: ClusterContext) -> Credentials:
 
 
 def read_credentials(context: ClusterContext) -> Credentials:
-    """Returns the credentials without checking their dates. Otherwise raises as `load_credentials` does."""
+    """Reads and validates the credentials, except for their validity period.
+
+    Raises the same errors as `load_credentials` for all other problems.
+    """
     from cryptography.hazmat.primitives.asymmetric import ec
 
     if context.token is not None:
@@ -123,7 +131,11 @@ def read_authority(path: Path) -> bytes:
 
 
 def read_token(path: Path) -> str:
-    """Returns the secret in the file. Raises InvalidArgument, and PermissionDenied where others can read it."""
+    """Reads an API token from a file.
+
+    Raises InvalidArgument if the file is unreadable or holds no token, and PermissionDenied if other users can read the
+    file.
+    """
     token = _read(path, private=True).decode().strip()
     if not re.fullmatch(r"dwt_[a-z2-7]+_[A-Za-z0-9]+", token):
         raise InvalidArgument(

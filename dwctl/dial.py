@@ -63,16 +63,19 @@ class Dial:
         self._events: SimpleQueue[tuple[str, Any]] = SimpleQueue()
 
     def find_responsive_nodes(self) -> Iterator[Answering]:
-        """Yields nodes as they respond. Stale nodes come last, because they allow only inspection."""
+        """Yields nodes as they respond.
+
+        Nodes with a stale copy of the control state come last, because they allow only inspection.
+        """
         stale = []
-        for node in islice(self._answers(), len(self._untried)):
+        for node in islice(self._probe_nodes(), len(self._untried)):
             if node.stale:
                 stale.append(node)
             else:
                 yield node
         yield from stale
 
-    def _answers(self) -> Iterator[Answering]:
+    def _probe_nodes(self) -> Iterator[Answering]:
         while True:
             left = self._seconds_left()
             try:
@@ -86,7 +89,7 @@ class Dial:
             if code is grpc.StatusCode.UNAVAILABLE:
                 if address not in self._settled:
                     self._settled.add(address)
-                    self._ask(address, wait=True)
+                    self._send_probe(address, wait=True)
             elif code not in _SILENT:
                 self._settled.add(address)
                 reply = call.result() if code is grpc.StatusCode.OK else consensus_pb2.TellEpochReply()
@@ -106,9 +109,9 @@ class Dial:
     def _open_channel(self, address: str) -> None:
         self._channels[address] = grpc.secure_channel(address, self._credentials, options=self._options)
         self._tried_at = time.monotonic()
-        self._ask(address, wait=False)
+        self._send_probe(address, wait=False)
 
-    def _ask(self, address: str, *, wait: bool) -> None:
+    def _send_probe(self, address: str, *, wait: bool) -> None:
         """Sends a cheap probe RPC. With `wait`, it waits for a listener instead of failing immediately."""
         stub: Any = consensus_pb2_grpc.ConsensusStub(self._channels[address])
         call = stub.TellEpoch.future(consensus_pb2.TellEpochRequest(), timeout=CONNECT_SECONDS, wait_for_ready=wait)

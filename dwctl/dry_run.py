@@ -19,7 +19,10 @@ _SECRET = re.compile(r"secret|token|identity|password|credential")
 
 
 class Withheld(Exception):
-    """Raised instead of a command's first change. It is not a DwError, so commands do not treat it as a failure."""
+    """Stops a command in a dry run, just before its first change.
+
+    This is not a DwError, so commands do not treat it as a failure.
+    """
 
     def __init__(self, would: str, details: Mapping[str, Any]) -> None:
         super().__init__(would)

@@ -42,7 +42,7 @@ __all__ = [
 
 
 class JobFailed(DwError):
-    """A job failed. The code is that of its cause, and `fields["job"]` is its ID."""
+    """A job failed. `code` is the code of the error that ended the job, and `fields["job"]` is the job's ID."""
 
 
 class WaitTimeout(DwError):

@@ -11,7 +11,10 @@ from typing import Any
 SCHEMA_VERSION = 1
 """This version increases when a document's field is removed or changes its meaning, but not when one is added."""
 HANDLES = ("id", "job", "token", "secret")
-"""The fields that --quiet prints for a single result. Scripts need them next, and some are shown only once."""
+"""The fields that --quiet prints for a single result.
+
+Scripts need these values for their next command, and some values are shown only once.
+"""
 
 
 def with_schema_version(document: Mapping[str, Any]) -> dict[str, Any]:
@@ -27,7 +30,7 @@ def yaml_text(document: Mapping[str, Any]) -> str:
     import yaml
 
     class Dumper(yaml.SafeDumper):
-        """Writes a Decimal with all its digits, and otherwise the values that JSON has."""
+        """A YAML dumper for JSON values that also writes a Decimal with all its digits."""
 
     Dumper.add_representer(Decimal, lambda to, value: to.represent_scalar("tag:yaml.org,2002:float", f"{value:f}"))
     return yaml.dump(
@@ -55,7 +58,10 @@ def csv_lines(rows: Iterable[Sequence[str]]) -> str:
 
 
 def flattened(document: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, str]]:
-    """Yields a column and a cell for each value. Inner objects give names like `usage.bytes`; lists stay JSON."""
+    """Flattens a document into pairs of column name and cell text.
+
+    Nested objects get dotted names such as `usage.bytes`. Lists are encoded as JSON.
+    """
     for name, value in document.items():
         if isinstance(value, Mapping) and value:
             yield from flattened(value, f"{prefix}{name}.")

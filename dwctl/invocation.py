@@ -36,7 +36,7 @@ class Invocation:
     dry_run: bool = False
     """Whether to stop before the first change. It applies to commands without their own dry run."""
     plan: str = ""
-    """The hash or the file of the only plan that may be started."""
+    """The value of --plan: the hash or file of a job plan. If set, a job may start only with that plan."""
     timeout_seconds: float = math.inf
     upgrading: bool = False
     """Whether this is a `dwctl upgrade` command, which expects nodes of an earlier release."""

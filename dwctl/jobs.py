@@ -44,7 +44,7 @@ WaitFlag = Annotated[
 ForceFlag = Annotated[bool, typer.Option("--force", help="Override the safety checks that can be overridden.")]
 PaceOption = Annotated[int, typer.Option(min=0, max=100, help="Seconds to pause per second of work; 0 for no pause.")]
 More = Callable[[str], Mapping[str, object]]
-"""Returns further fields for the JSON of a job that is done."""
+"""A callback that takes a finished job's ID, and returns extra fields for the command's JSON output."""
 WATCH_SECONDS = 15.0
 """How often a watch is restarted. This detects a node that hangs with its connection open."""
 LOOK_SECONDS_MIN = 1.0
@@ -54,7 +54,7 @@ AGAIN_SECONDS = 1.0
 SILENT_SECONDS_MAX = 120.0
 """How long to keep following while no node responds. The job itself continues."""
 OVERTAKEN = frozenset({"job.plan_changed", "upgrade.under_way"})
-"""A job fails with these codes when another operator came first."""
+"""The error codes of a job that failed because another operator made a conflicting change first."""
 
 
 @frozen
@@ -145,7 +145,10 @@ def job_arguments(kind: str, typed: Mapping[str, str], sink: Output) -> dict[str
 
 
 def _match_plan_option(client: Client, plan: jobs_pb2.JobPlanInfo) -> Agreed | None:
-    """Returns the plan if --plan names it, and None without that option. Raises Conflict if it names another."""
+    """Checks the job's plan against --plan, and returns it as the approved plan.
+
+    Returns None if --plan was not given. Raises Conflict if --plan names a different plan.
+    """
     if not current().plan:
         return None
     named = read_agreed(current().plan)
@@ -161,7 +164,11 @@ def _print_plan(plan: jobs_pb2.JobPlanInfo, sink: Output) -> None:
 
 
 def submit_job(client: Client, request: jobs_pb2.StartJobRequest, agreed: Agreed | None) -> jobs_pb2.StartJobReply:
-    """Starts the job. Raises Conflict if its plan is no longer the agreed one, or another operator came first."""
+    """Starts the job.
+
+    Raises Conflict if the job's plan no longer matches `agreed`, or if another operator has already started the same
+    job.
+    """
     request.plan_hash = agreed.hash if agreed else ""
     try:
         started = client.change(client.jobs.StartJob, request, seconds=plan_seconds(request.kind))
@@ -197,7 +204,7 @@ def _start(
 def follow_job(client: Client, sink: Output, job: str) -> jobs_pb2.JobInfo:
     """Shows a job's progress and returns its final state.
 
-    Raises like `watch_job_states`. An interrupt leaves it running.
+    Raises the same errors as `watch_job_states`. The job keeps running if dwctl is interrupted.
     """
     last: jobs_pb2.JobInfo | None = None
     try:
@@ -225,7 +232,11 @@ def print_job_result(job: jobs_pb2.JobInfo, sink: Output, more: More | None = No
 
 
 def require_done(job: jobs_pb2.JobInfo) -> None:
-    """Raises JobFailed if the job failed, and Conflict if it was canceled or another operator came first."""
+    """Checks that a finished job succeeded.
+
+    Raises JobFailed if the job failed. Raises Conflict if it was canceled, or if another operator made a conflicting
+    change first.
+    """
     see = f"see `dwctl job show {job.job}`"
     if job.state == "failed":
         kind = Conflict if job.error_code in OVERTAKEN else JobFailed
@@ -237,9 +248,10 @@ def require_done(job: jobs_pb2.JobInfo) -> None:
 def watch_job_states(
     client: Client, job: str, show: Show, *, deadline: float | None = None
 ) -> Iterator[jobs_pb2.JobInfo]:
-    """Yields each update of a job until it finishes, switching nodes if one fails.
+    """Yields each update of a job until the job finishes. Switches to another node if the watched node fails.
 
-    Raises NotFound; OutcomeUnknown with the job's id after --timeout, and when nobody answers for SILENT_SECONDS_MAX.
+    Raises NotFound for an unknown job. Raises OutcomeUnknown, with the job's ID, if --timeout expires or no node
+    responds for SILENT_SECONDS_MAX.
     """
     from dwctl.client import connect
 

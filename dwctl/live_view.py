@@ -30,8 +30,11 @@ def follow(
     patient: bool = False,
     seconds: float | None = None,
 ) -> Iterator[Answer | DwError]:
-    """Yields the result of `ask` every `seconds` or REFRESH_SECONDS. While no node answers, yields the error and tries
-    another node. Raises errors that any node would return and, unless `patient`, any error before the first result.
+    """Calls `ask` every `seconds` (default: REFRESH_SECONDS), and yields each result.
+
+    If a node is unavailable or times out, yields the error and tries another node. Before the first result, such an
+    error is raised instead, unless `patient` is set. Other errors are always raised, since every node would return
+    them.
     """
     answered = patient
     while True:

@@ -189,7 +189,7 @@ def main() -> None:
     words, thresholds = sys.argv[1:], gc.get_threshold()
     gc.set_threshold(COLLECT_AFTER_OBJECTS)
     try:
-        sys.exit(_complete(words) if completion.VARIABLE in os.environ else _run(words))
+        sys.exit(_print_completions(words) if completion.VARIABLE in os.environ else _run(words))
     except BrokenPipeError:
         for stream in (sys.stdout, sys.stderr):  # what is left in them would fail again when Python ends
             os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
@@ -208,7 +208,7 @@ def _run(words: list[str]) -> int:
         return exit_code(error)
 
 
-def _complete(words: list[str]) -> int:
+def _print_completions(words: list[str]) -> int:
     from dwctl.cmdline.completer import completions
 
     for line in completions(command_tree, words):

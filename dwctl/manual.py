@@ -19,7 +19,11 @@ _LINK = re.compile(r"!?\[([^\]]*)\]\(([^)\s]+)\)")
 
 
 def link_of(topic: str) -> str:
-    """Returns the page and section of a task, a page's name, or a current or former path. Raises if unknown."""
+    """Resolves a help topic to a link of the form PAGE or PAGE#SECTION.
+
+    A topic is a how-to task, a page name, or a page's current or former path. Raises InvalidArgument for an unknown
+    topic.
+    """
     name, _, section = topic.removeprefix("docs/").partition("#")
     name = name.removesuffix(".md")
     if (link := _index_topics().get(name.lower())) is None:
@@ -36,7 +40,7 @@ def markdown(link: str) -> str:
 
 
 def render_manual_page(link: str) -> str:
-    """Returns the text for a terminal, in which a link to another page is the command that shows it."""
+    """Renders a manual page or section for the terminal. Links to other pages become `dwctl help` commands."""
     page = link.partition("#")[0]
 
     def rewrite_link(match: re.Match[str]) -> str:
@@ -50,7 +54,7 @@ def render_manual_page(link: str) -> str:
 
 
 def sections(page: str) -> dict[str, str]:
-    """Returns the text below each heading, with the heading, by its anchor."""
+    """Maps the anchor of each heading on a page to the section's text, including the heading."""
     text = _read_page(page)
     headings = [match for match in _HEADING.finditer(text) if match[1]]
     by_anchor: dict[str, str] = {}
@@ -65,22 +69,22 @@ def contents() -> Iterator[tuple[str, str, list[str]]]:
     for page in _list_pages():
         if not page.startswith("adr/"):
             topic = help_command(f"docs/{page}").split()[-1]
-            yield topic, _read_page(page).partition("\n")[0].removeprefix("# "), _tasks(page)
+            yield topic, _read_page(page).partition("\n")[0].removeprefix("# "), _list_how_to_tasks(page)
 
 
-def _tasks(page: str) -> list[str]:
+def _list_how_to_tasks(page: str) -> list[str]:
     is_how_to = page.startswith("how-to/")
     return [anchor for anchor, text in sections(page).items() if text.startswith("## ")] if is_how_to else []
 
 
 @cache
 def _index_topics() -> dict[str, str]:
-    """Maps topic names to links. For an ambiguous name, a task wins, and then the earliest page."""
+    """Maps topic names to links. If a name is ambiguous, a how-to task is preferred, and then the first page listed."""
     former = dict(line.split() for line in _read_page("redirects.txt").splitlines() if not line.startswith("#"))
     paths = {page: page for page in _list_pages()}
     topics: dict[str, str] = {}
     for page in _list_pages():
-        topics |= {task: f"{page}#{task}" for task in _tasks(page) if task not in topics}
+        topics |= {task: f"{page}#{task}" for task in _list_how_to_tasks(page) if task not in topics}
     for path, link in (*paths.items(), *former.items()):
         topics.setdefault(Path(path).stem.lower(), link)
     return topics | {path.removesuffix(".md").lower(): link for path, link in (former | paths).items()}

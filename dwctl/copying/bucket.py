@@ -49,7 +49,10 @@ class Bucket:
         return self._page.get(key)
 
     def parts_of(self, listed: Listed) -> tuple[int, ...] | None:
-        """Returns the sizes of the object's parts, or None where its etag cannot be computed from its bytes."""
+        """Fetches the sizes of a multipart object's parts. Returns an empty tuple for a single-part object.
+
+        Returns None if the sizes are unknown, so that the ETag cannot be computed from the object's bytes.
+        """
         if "-" not in listed.etag:
             return ()
         reply = self.nodes.call_with_retries(

@@ -33,7 +33,7 @@ RANGE_BYTES = 64 * MIB
 
 @frozen
 class Download:
-    """The `Direction` from a bucket to a directory. If `only` is set, just that item is copied."""
+    """Copies objects from a bucket to a directory. If `only` is set, just that item is copied."""
 
     tree: Tree
     bucket: Bucket

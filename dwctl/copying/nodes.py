@@ -33,9 +33,10 @@ class Stopped(Exception):
 
 
 class Nodes:
-    """A pool with one connection per thread.
+    """A pool of node connections, with one connection per thread.
 
-    The caller still owns `first`. All threads share it if the context has only one node.
+    `first` is an open connection that the caller still owns. All threads share that connection if the context has only
+    one node.
     """
 
     def __init__(self, first: AdminClient) -> None:

@@ -12,19 +12,22 @@ from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, NotFoun
 
 NAMED_MAX = 10
 TROUBLES_MAX = 1_000
-"""This many failures suggest a common cause, and end the copy."""
+"""The copy ends after more than this many files have failed, because the failures probably have a common cause."""
 _PER_FILE_ERRORS = (Conflict, Corrupt, InvalidArgument, NotFound, PermissionDenied)
 _FATAL_CODES = frozenset({"objects.no_such_bucket", "remote.no_such_bucket", "access.role"})
 _DISK_FULL = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EROFS})
 
 
 class CopyProgress:
-    """The counters of a copy. `show` receives the bytes processed since its last call, and the total of files."""
+    """Counts the copied, unchanged, skipped and failed files of a copy.
+
+    `show` receives the bytes processed since its last call, and the number of files processed so far.
+    """
 
     def __init__(self, show: Callable[[int, int], None]) -> None:
         self.copied = self.copied_bytes = self.same = self.skipped = self.failed = 0
         self.troubles: list[tuple[str, str]] = []
-        """The first failures, each a name and a reason."""
+        """The file name and the reason for each of the first NAMED_MAX failures."""
         self._show = show
         self._lock = threading.Lock()
 

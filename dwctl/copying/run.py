@@ -27,7 +27,10 @@ SMALL_BYTES_MAX = BUNDLED_BYTES_MAX
 
 @frozen
 class Item:
-    """A file and its object. `size` is the source's size, and `listed` is None if the object does not exist."""
+    """A local file and the object that it is copied to or from.
+
+    `size` is the size of the source. `listed` is the object's listing entry, or None if the object does not exist.
+    """
 
     path: str
     key: str
@@ -56,7 +59,10 @@ class Direction(Protocol):
 def run(
     direction: Direction, nodes: Nodes, tally: CopyProgress, *, parallel: int, counted: Callable[[int], None] | None
 ) -> None:
-    """Copies all items, and passes the total source size to `counted`. Raises errors that affect every file."""
+    """Copies all items in parallel, and passes their total size in bytes to the callback `counted`.
+
+    An error that affects a single file is recorded in `tally`. Errors that affect every file are raised.
+    """
     running: set[Future[None]] = set()
     wait_for_threads = True
     pool = ThreadPoolExecutor(parallel + (counted is not None), thread_name_prefix="dwctl-cp")
@@ -64,9 +70,9 @@ def run(
         if counted is not None:
             pool.submit(_count, direction, nodes, counted)
         for task in _plan_tasks(direction, tally):
-            running = _wait_below(running, parallel)
+            running = _wait_until_fewer_running(running, parallel)
             running.add(pool.submit(task))
-        _wait_below(running, 1)
+        _wait_until_fewer_running(running, 1)
         direction.finish()
     except KeyboardInterrupt:
         wait_for_threads = False  # a call to a node that hangs ends only when the caller closes its connection
@@ -99,7 +105,7 @@ def apply_batch_results(
         raise retryable[due[0]]
 
 
-def _wait_below(running: set[Future[None]], count: int) -> set[Future[None]]:
+def _wait_until_fewer_running(running: set[Future[None]], count: int) -> set[Future[None]]:
     while len(running) >= count:
         done, running = wait(running, return_when=FIRST_COMPLETED)
         for future in done:

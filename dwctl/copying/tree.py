@@ -79,7 +79,11 @@ class Tree:
                 portable.sync_file_system(descriptor)
 
     def sync_file(self, name: str) -> None:
-        """Makes one file in the root durable, with the directories that this or an interrupted run may have made."""
+        """Flushes one file in the root directory to disk.
+
+        The root and its parent directories are flushed too, because this run or an interrupted run may have created
+        them.
+        """
         try:
             with self.read(name) as file:
                 os.fsync(file.fileno())
@@ -95,7 +99,7 @@ class Tree:
             self.sync()  # one of them is not readable, or the file system syncs no directories
 
     def read(self, path: str) -> BinaryIO:
-        """Opens a regular file."""
+        """Opens the regular file at `path`, relative to the root, for reading."""
         *parents, name = split_safe_path(path)
         with self.open_directory("/".join(parents)) as parent:
             return open_regular(parent, name, os.O_RDONLY)

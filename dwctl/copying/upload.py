@@ -40,7 +40,7 @@ PARTS_MAX = 10_000
 
 @frozen
 class Upload:
-    """The `Direction` from a directory to a bucket.
+    """Copies files from a directory to a bucket.
 
     If `only` is set, just that file is copied, and the bucket's prefix is its full key.
     """
@@ -99,15 +99,15 @@ class Upload:
         return not self.dry_run
 
     def _put_batch(self, due: list[Item], read: Mapping[Item, bytes], client: AdminClient) -> None:
-        def take(item: Item, result: bulk_pb2.BulkResult) -> None:
-            _require_same(result.etag, md5_of(read[item]))
+        def verify_and_count(item: Item, result: bulk_pb2.BulkResult) -> None:
+            _require_matching_etag(result.etag, md5_of(read[item]))
             self.tally.count_copied(item.size)
 
         request = client.bulk_pb.PutObjectsRequest(bucket=self.bucket.name)
         for item in due:
             request.objects.add(key=item.key, content_type=_guess_content_type(item), data=read[item])
         reply = client.change(client.bulk.PutObjects, request, seconds=None)
-        apply_batch_results(due, reply.results, self.tally, take)
+        apply_batch_results(due, reply.results, self.tally, verify_and_count)
 
     def _put_whole(self, source: Source, meter: Meter) -> None:
         def put(client: AdminClient) -> str:
@@ -195,7 +195,7 @@ class Sending:
             if self._failure is not None:
                 raise self._failure from None
             raise
-        _require_same(reply.etag, self._digest.hexdigest())
+        _require_matching_etag(reply.etag, self._digest.hexdigest())
         return self._digest.hexdigest()
 
     def _generate_messages(self, head: M, wrap: Callable[[bytes], M]) -> Iterator[M]:
@@ -217,7 +217,7 @@ class Sending:
             self._failure = error
 
 
-def _require_same(etag: str, sent: str) -> None:
+def _require_matching_etag(etag: str, sent: str) -> None:
     if etag != sent:
         raise Corrupt("dwctl.transfer_damaged", "the stored data does not match the data that was sent")
 

@@ -29,7 +29,10 @@ SHARD_SECONDS = 1.0
 POLL_SECONDS = 0.15
 SETTLE_POLL_SECONDS = 0.25
 JOINS_AT_ONCE = 5
-"""Each join is a process that mostly imports modules, so running more than there are cores gains nothing."""
+"""The maximum number of parallel joins.
+
+Each join is a process that mostly imports modules, so running more joins than there are cores gains nothing.
+"""
 TOKEN_MINUTES = 10
 VOTERS_MAX = 5
 Report = Callable[[str], None]
@@ -275,7 +278,10 @@ def describe_instability(found: admin_pb2.ClusterStatusReply, nodes: int, *, gro
 
 
 def unplaced(layout: layout_pb2.LayoutView) -> str:
-    """Describes how many devices await the next automatic layout, or returns an empty string."""
+    """Describes how many devices the placement layout does not include yet.
+
+    Returns an empty string if no device is waiting, or if automatic layouts are off.
+    """
     waiting = sum(device.state == "waiting" for device in layout.devices)
     return (
         f"the layout: {waiting} of {len(layout.devices)} devices are not included yet"

@@ -263,7 +263,7 @@ def down(sink: Output, directory: DirOption = None, context: ContextOption = Non
 def kill(sink: Output, node: NodeArgument, directory: DirOption = None, context: ContextOption = None) -> None:
     """Kill a daemon with SIGKILL to simulate a crash."""
     chosen = choose(folder_of(directory, context), node)
-    _signal(chosen, signal.SIGKILL)
+    _signal_daemons(chosen, signal.SIGKILL)
     processes.wait_gone(chosen.folder, chosen.names, processes.STOP_SECONDS)
     _report_action(sink, chosen, "killed")
 
@@ -291,7 +291,7 @@ def start(sink: Output, node: NodeArgument, directory: DirOption = None, context
 def pause(sink: Output, node: NodeArgument, directory: DirOption = None, context: ContextOption = None) -> None:
     """Pause a daemon with SIGSTOP. Its connections stay open, but it does not respond."""
     chosen = choose(folder_of(directory, context), node)
-    _signal(chosen, signal.SIGSTOP)
+    _signal_daemons(chosen, signal.SIGSTOP)
     _report_action(sink, chosen, "paused")
 
 
@@ -299,7 +299,7 @@ def pause(sink: Output, node: NodeArgument, directory: DirOption = None, context
 def resume(sink: Output, node: NodeArgument, directory: DirOption = None, context: ContextOption = None) -> None:
     """Resume a paused daemon."""
     chosen = choose(folder_of(directory, context), node)
-    _signal(chosen, signal.SIGCONT)
+    _signal_daemons(chosen, signal.SIGCONT)
     _report_action(sink, chosen, "resumed")
 
 
@@ -325,7 +325,10 @@ def supervision_of(folder: DevFolder, slots: Path | None, release: str) -> Super
 def build_restore_options(
     folder: DevFolder, fields: Mapping[str, str], *, nodes: int, federation: bool, drill: bool = False
 ) -> list[str]:
-    """Returns the options of `dwd init` for a restore, or none. Raises InvalidArgument."""
+    """Returns the `dwd init` options that restore a backup, or an empty list if no restore was requested.
+
+    Raises InvalidArgument for a federation.
+    """
     options = [f"--{name}={value}" for name, value in fields.items() if value] + ["--drill"] * drill
     if not options:
         return []
@@ -358,7 +361,7 @@ def wait_restored(folder: DevFolder, report: Report) -> dict[str, Any]:
         return fetch_restore_record(client, job)
 
 
-def _signal(chosen: Chosen, number: signal.Signals) -> None:
+def _signal_daemons(chosen: Chosen, number: signal.Signals) -> None:
     """Signals the selected daemons that are running. Raises Unavailable if none is."""
     running = [name for name in chosen.names if processes.live_pid(chosen.folder, name) is not None]
     for name in running or chosen.names:

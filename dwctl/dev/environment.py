@@ -22,7 +22,7 @@ EXAMPLES = (
     "dwctl dev env --for s3cmd > dwd.s3cfg"
 )
 PROFILE = "dwd"
-"""The name of the profile of awscli, and of the remote of rclone."""
+"""The name given to the generated awscli profile and rclone remote."""
 
 
 class Reader(StrEnum):
@@ -51,7 +51,11 @@ def env(
 
 
 def _read_s3_settings(outermost: Path, chosen: Path) -> dict[str, str]:
-    """Reads the S3 endpoint and key. A region's key is in its federation's file. Raises InvalidArgument."""
+    """Reads the S3 endpoint and access key of the cluster whose cluster.json is `chosen`.
+
+    The settings are read from `outermost`, which for a region is the cluster.json of its federation. Raises
+    InvalidArgument.
+    """
     try:
         document = json.loads(outermost.read_text())
         s3 = (document["regions"][chosen.parent.name] if "regions" in document else document)["s3"]

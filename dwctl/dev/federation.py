@@ -41,15 +41,16 @@ def up(folder: DevFolder, spec: FederationSpec, report: cluster.Report) -> dict[
     with ThreadPoolExecutor(len(plan.regions)) as pool:
         list(pool.map(start, plan.regions))
     if not folder.cluster.exists():  # afterwards, members and keys are the operator's to change
-        _federate(folder, plan, report)
-    document = _write(folder, plan)
+        _join_regions(folder, plan, report)
+    document = _write_cluster_file(folder, plan)
     save_current_context(folder.root.resolve().name, folder.cluster)
     return document
 
 
 def down(folder: DevFolder) -> tuple[list[str], list[str]]:
-    """Stops all daemons and the relay, whatever state the plans are in. Returns the names of all nodes, and of those
-    that had to be killed.
+    """Stops all daemons and the relay between regions, even if the plan files are damaged.
+
+    Returns the names of all nodes, and the names of the processes that had to be killed.
     """
     region_folders = [DevFolder(root=path.parent) for path in sorted(folder.root.glob(f"*/{folder.plan.name}"))]
     names = [f"{region.root.name}/{name}" for region in region_folders for name in daemon_names(region)]
@@ -78,12 +79,15 @@ def start_relay(folder: DevFolder) -> None:
 
 
 def write_federation(folder: DevFolder) -> None:
-    """Brings cluster.json up to date with the processes, if the federation was ever complete."""
+    """Rewrites the federation's cluster.json with the current process IDs.
+
+    Does nothing if the federation has never finished starting.
+    """
     if folder.cluster.exists():
-        _write(folder, load_federation(folder))
+        _write_cluster_file(folder, load_federation(folder))
 
 
-def _write(folder: DevFolder, plan: FederationPlan) -> dict[str, Any]:
+def _write_cluster_file(folder: DevFolder, plan: FederationPlan) -> dict[str, Any]:
     clusters = {
         name: cluster.write_cluster(folder.region(name), load_plan(folder.region(name))) for name in plan.regions
     }
@@ -107,7 +111,7 @@ def _write(folder: DevFolder, plan: FederationPlan) -> dict[str, Any]:
     return document
 
 
-def _federate(folder: DevFolder, plan: FederationPlan, report: cluster.Report) -> None:
+def _join_regions(folder: DevFolder, plan: FederationPlan, report: cluster.Report) -> None:
     first, *others = plan.regions
     founder = folder.region(first)
     _retry_step(founder, "creating the federation", partial(_create_federation, founder), report)
@@ -119,7 +123,7 @@ def _federate(folder: DevFolder, plan: FederationPlan, report: cluster.Report) -
         region = folder.region(name)
         _retry_step(region, "waiting until all regions are ready", partial(_are_all_ready, plan), report)
         if name != plan.witness:
-            _retry_step(region, "waiting for the access key", partial(_knows_key, key), report)
+            _retry_step(region, "waiting for the access key", partial(_has_access_key, key), report)
 
 
 def _retry_step(region: DevFolder, activity: str, attempt: Callable[[Client], bool], report: cluster.Report) -> None:
@@ -182,6 +186,6 @@ def _join(founder: DevFolder, region: DevFolder, client: Client, *, witness: boo
     return True
 
 
-def _knows_key(key: str, client: Client) -> bool:
+def _has_access_key(key: str, client: Client) -> bool:
     users = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
     return any(access_key.id == key for user in users for access_key in user.keys)

@@ -21,7 +21,7 @@ from dwd.base.escaping import quote_for_shell
 from dwd.base.frozen import frozen
 
 RELAY = "_relay"
-"""The relay is started and stopped like a node of this name, which no region can have."""
+"""The node name under which the relay between regions is started and stopped. No region can have this name."""
 USUAL_NAMES = ("eu", "us", "ap", "sa", "af")
 REGIONS_MAX = len(USUAL_NAMES)
 LISTENERS = 4
@@ -59,7 +59,10 @@ class FederationPlan:
 
 
 def region_names(text: str, witness: str) -> tuple[str, ...]:
-    """Parses --regions into names, with the witness last. A single cluster has none. Raises InvalidArgument."""
+    """Parses --regions into region names, with the witness last.
+
+    Returns an empty tuple for a single cluster. Raises InvalidArgument.
+    """
     if text == "1" and not witness:
         return ()
     counted = {str(count): USUAL_NAMES[:count] for count in range(2, REGIONS_MAX + 1)}
@@ -101,7 +104,7 @@ def load_federation(folder: DevFolder) -> FederationPlan:
 
 
 def clusters_of(folder: DevFolder) -> dict[str, DevFolder]:
-    """Returns the folders of a federation's regions by name, or a single cluster's under an empty name."""
+    """Maps each region of a federation to its folder. A single cluster's folder is returned under an empty name."""
     if not folder.federation.exists():
         return {"": folder}
     return {name: folder.region(name) for name in load_federation(folder).regions}

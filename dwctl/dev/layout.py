@@ -28,7 +28,7 @@ from dwd.base.user_files import read_text
 NODES_MAX = 64
 ENV_PORTS = "DWCTL_DEV_PORTS"
 PORTS = range(20_000, 32_000)
-"""These lie below the ephemeral port range, so a stopped node's ports stay free."""
+"""The default range of listen ports. It lies below the ephemeral ports, so a stopped node's ports stay free."""
 _places = itertools.count(os.getpid() * 97)
 """The next position to try in the port range. It starts from the PID and only advances, to avoid collisions."""
 
@@ -61,7 +61,7 @@ class Supervision:
 
     slots: str
     release: str
-    """The release that creates the cluster. Each node runs it until it is upgraded."""
+    """The release that creates the cluster. Each node runs this release until the node is upgraded."""
 
 
 @frozen
@@ -80,7 +80,7 @@ class Plan:
     region: str = ""
     """The cluster's region name. It is empty outside a federation."""
     proxies: tuple[str, ...] = ()
-    """Where its nodes dial the other regions, as REGION=HOST:PORT."""
+    """The relay addresses through which this cluster's nodes reach other regions, as REGION=HOST:PORT."""
     supervision: Supervision | None = None
 
 
@@ -239,7 +239,7 @@ def write_plan(folder: DevFolder, plan: Plan) -> None:
 def free_ports(count: int, *, supervised: bool = False) -> list[int]:
     """Returns unused loopback ports. Raises Busy or InvalidArgument.
 
-    With `supervised`, the supervisor port above each one is also free.
+    With `supervised`, each port plus SUPERVISOR_PORT_OFFSET is also free, for the node's supervisor.
     """
     ports, offsets = _read_port_range(), (0, SUPERVISOR_PORT_OFFSET) if supervised else (0,)
     chosen: list[int] = []
@@ -285,7 +285,10 @@ def _read_port_range() -> range:
 
 
 def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
-    """Writes the node's dwd.toml. Except for SSE-C over HTTP, it relaxes a production restriction only on request."""
+    """Writes the node's dwd.toml.
+
+    The file allows SSE-C over plain HTTP. Other production restrictions are relaxed only if the user asked for that.
+    """
     listener = _choose_postgres_section(folder, plan, node)
     lines = [
         "# Overwritten by every dwctl dev up; dev stop and dev start keep edits. deploy/dwd.toml explains every key.",
@@ -340,7 +343,10 @@ def _choose_postgres_section(folder: DevFolder, plan: Plan, node: DevNode) -> st
 
 
 def _format_tls(folder: DevFolder, node: DevNode, listener: str) -> list[str]:
-    """Returns the TLS section. Plain HTTP stays enabled, so that users can see a bucket reject it."""
+    """Returns the TLS section of dwd.toml.
+
+    Plain HTTP stays enabled, so that users can test a bucket that rejects unencrypted requests.
+    """
     if not folder.s3_certificate.exists():
         return []
     certificate, key = (json.dumps(str(path.resolve())) for path in (folder.s3_certificate, folder.s3_key))

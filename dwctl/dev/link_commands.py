@@ -55,7 +55,7 @@ def cut(
 ) -> None:
     """Drop all traffic on a link in both directions, or on all links of a region."""
     state = LinkState.RESET if reset else LinkState.CUT
-    _change(sink, folder_of(directory, context), one, other, lambda rule: replace(rule, state=state))
+    _change_links(sink, folder_of(directory, context), one, other, lambda rule: replace(rule, state=state))
 
 
 @app.command(name="one-way", epilog="Example: dwctl dev link one-way eu us")
@@ -78,7 +78,7 @@ def heal(
     context: ContextOption = None,
 ) -> None:
     """Restore links, and remove their delays and rate limits."""
-    _change(sink, folder_of(directory, context), one, other, lambda _: Rule())
+    _change_links(sink, folder_of(directory, context), one, other, lambda _: Rule())
 
 
 @app.command(epilog="Example: dwctl dev link delay eu us 100")
@@ -91,7 +91,7 @@ def delay(
     context: ContextOption = None,
 ) -> None:
     """Add latency to a link. Each direction gets half of the round-trip time."""
-    _change(sink, folder_of(directory, context), one, other, lambda r: replace(r, delay_ms=milliseconds / 2))
+    _change_links(sink, folder_of(directory, context), one, other, lambda r: replace(r, delay_ms=milliseconds / 2))
 
 
 @app.command(epilog="Example: dwctl dev link rate eu us 125KB")
@@ -105,7 +105,7 @@ def rate(
 ) -> None:
     """Limit the bandwidth of a link."""
     limit = parse_rate(size.removesuffix("/s"))  # here "Mb/s" has always meant bytes
-    _change(sink, folder_of(directory, context), one, other, lambda r: replace(r, bytes_per_second=limit))
+    _change_links(sink, folder_of(directory, context), one, other, lambda r: replace(r, bytes_per_second=limit))
 
 
 def _select_links(folder: DevFolder, first: str | None, second: str | None) -> list[Pair]:
@@ -118,7 +118,7 @@ def _select_links(folder: DevFolder, first: str | None, second: str | None) -> l
     return [pair for pair in permutations(plan.regions, 2) if set(ends) <= set(pair)]
 
 
-def _change(
+def _change_links(
     sink: Output, folder: DevFolder, first: str | None, second: str | None, edit: Callable[[Rule], Rule]
 ) -> None:
     pairs = _select_links(folder, first, second)

@@ -30,12 +30,12 @@ class ProcessState(Enum):
 
 
 def daemon(*arguments: str) -> list[str]:
-    """Returns the command line of `dwd` in this very installation."""
+    """Builds a command line that runs `dwd` with these arguments, using dwctl's own Python interpreter."""
     return [sys.executable, "-m", "dwd.node.cli", *arguments]
 
 
 def supervision(folder: DevFolder) -> Supervision | None:
-    """Returns how the nodes of this folder are supervised, if they are."""
+    """Returns the supervisor settings from the cluster's plan, or None if the nodes run without supervisors."""
     return load_plan(folder).supervision if folder.plan.exists() else None
 
 
@@ -170,16 +170,16 @@ def stop(folder: DevFolder, names: list[str]) -> list[str]:
     """Sends SIGTERM and SIGCONT, then SIGKILL after a timeout. Returns the names that needed SIGKILL."""
     recover_pid_files(folder, names)
     for name in names:
-        _send(folder, name, signal.SIGTERM)
-        _send(folder, name, signal.SIGCONT)
+        _signal_if_running(folder, name, signal.SIGTERM)
+        _signal_if_running(folder, name, signal.SIGCONT)
     stubborn = wait_gone(folder, names, STOP_SECONDS)
     for name in stubborn:
-        _send(folder, name, signal.SIGKILL)
+        _signal_if_running(folder, name, signal.SIGKILL)
     wait_gone(folder, stubborn, STOP_SECONDS)
     return stubborn
 
 
-def _send(folder: DevFolder, name: str, number: signal.Signals) -> None:
+def _signal_if_running(folder: DevFolder, name: str, number: signal.Signals) -> None:
     """Signals the node's daemon, and ignores one that has already exited."""
     pid = live_pid(folder, name)
     if pid is not None:

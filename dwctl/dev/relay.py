@@ -1,6 +1,7 @@
-"""Carries every connection between the regions of a development federation, and cuts, delays or slows them.
+"""Relays all connections between the regions of a development federation, and can cut, delay or throttle them.
 
-It has a port for each node and each region that calls it, so it knows the caller without inspecting TLS.
+The relay listens on a separate port for each pair of calling region and target node. It therefore knows the caller
+without inspecting TLS.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ class Way:
                 caller.transport.abort()
 
     async def wait_until_open(self) -> None:
-        """Waits while the link is cut. Raises OSError when the connection has to end."""
+        """Waits while the link is cut. Raises OSError if the link is reset, or stays cut for SILENCE_SECONDS_MAX."""
         while self.rule.state is LinkState.CUT:
             await asyncio.wait_for(self._not_cut.wait(), SILENCE_SECONDS_MAX)
         if self.rule.state is LinkState.RESET:
@@ -84,7 +85,7 @@ async def serve(config: Path) -> None:
         for pair, way in ways.items():
             way.apply_rule(rules.get(pair, Rule()))
 
-    def answer(_reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    def handle_control_request(_reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with closing(writer):
             reload_rules()
             writer.write(json.dumps([[*pair, way.shaper.carried_bytes] for pair, way in ways.items()]).encode())
@@ -96,7 +97,7 @@ async def serve(config: Path) -> None:
             join = partial(proxy_connection, ways[source, target], ways[target, source], route["node_port"])
             server = await asyncio.start_server(join, HOST, route["port"], limit=PIECE_BYTES_MAX)
             servers.callback(server.close)
-        await (await asyncio.start_server(answer, HOST, settings["port"])).serve_forever()
+        await (await asyncio.start_server(handle_control_request, HOST, settings["port"])).serve_forever()
 
 
 if __name__ == "__main__":

@@ -38,7 +38,10 @@ def folder_of(chosen: Path | None, context: str | None) -> DevFolder:
 
 
 def choose(folder: DevFolder, wanted: str) -> Chosen:
-    """Returns a node of a cluster ("n2"), or a region ("us") or a node ("us/n2") of a federation. Raises NotFound."""
+    """Selects the daemons that `wanted` names. Raises NotFound.
+
+    In a single cluster, `wanted` is a node ("n2"). In a federation, it is a whole region ("us") or one node ("us/n2").
+    """
     if not folder.federation.exists():
         plan = load_plan(folder)
         name = select(folder, plan, wanted).name

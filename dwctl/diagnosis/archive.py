@@ -94,7 +94,10 @@ class Archive:
 
 @contextmanager
 def new_archive(path: Path, *, bytes_max: int, redacting: bool) -> Iterator[Archive]:
-    """Makes a file that only its owner can read. Raises AlreadyExists, StorageFailed."""
+    """Creates a support bundle that only its owner can read, and yields it for writing.
+
+    The file is removed if the block fails. Raises AlreadyExists or StorageFailed.
+    """
     try:
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     except FileExistsError:

@@ -37,7 +37,7 @@ NODE_PIECES = ("warnings.jsonl", "machine.json", SETTINGS, "stacks.txt", "log.js
 
 
 class Collector:
-    """Fills one archive. `advance` is called once for each piece, even if it fails."""
+    """Fetches diagnostic files from the cluster and its nodes, and adds them to one support bundle."""
 
     def __init__(self, client: Client, archive: Archive) -> None:
         self._client = client

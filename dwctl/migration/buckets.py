@@ -72,19 +72,19 @@ class BucketPlanner:
             plan.add("bucket setting", client.keys.SetBucketAtRest, change)
         self._plan_versioning(name, files.get("versioning.xml", ""), config.versioning)
         if lock := files.get("object-lock.xml"):
-            self._document(name, "object-lock", lock, replaces=config.object_lock)
-        self._document(name, "tagging", files.get("tagging.xml", ""), replaces=bool(config.tagging))
+            self._plan_document(name, "object-lock", lock, replaces=config.object_lock)
+        self._plan_document(name, "tagging", files.get("tagging.xml", ""), replaces=bool(config.tagging))
         self._plan_policy(name, files.get("policy.json") or self._fetch_policy(name), config.policy)
         self._plan_lifecycle(name, files.get("lifecycle.xml", ""))
         self._plan_quota(name, files.get("quota.json", ""), exists=existing is not None)
         lost = [what for file, (sign, what) in _TARGETS.items() if sign in files.get(file, "")]
         plan.omissions += [f"bucket {name}: {what}" for what in (*lost, *sorted(files.keys() - BUCKET_FILES))]
         if name not in self._being_copied:
-            self._make_compatible(name, exists=existing is not None)
-            self._document(name, "migration", self._copying[0])
-        self._document(name, "migration", self._finished[0], is_final=True)
+            self._plan_minio_compatibility(name, exists=existing is not None)
+            self._plan_document(name, "migration", self._copying[0])
+        self._plan_document(name, "migration", self._finished[0], is_final=True)
 
-    def _make_compatible(self, name: str, *, exists: bool) -> None:
+    def _plan_minio_compatibility(self, name: str, *, exists: bool) -> None:
         """Plans to enable MinIO compatibility, unless the bucket already overrides that setting."""
         plan, client = self._plan, self._client
         if not plan.can_be_compatible():
@@ -123,13 +123,17 @@ class BucketPlanner:
         return "on" if _read_element(document, "SSEAlgorithm") else "", key if key in self._named_keys else ""
 
     def _plan_versioning(self, name: str, document: str, current: str) -> None:
-        """Plans versioning. A suspended bucket may have versions, so versioning stays enabled until the end."""
+        """Plans the bucket's versioning.
+
+        A bucket with suspended versioning may still hold old versions. Versioning is therefore enabled for the copy,
+        and suspended when the migration finishes.
+        """
         if (status := _read_element(document, "Status")) and (
             current == "off" or (current, status) == ("suspended", "Enabled")
         ):
-            self._document(name, "versioning", _ENABLED)
+            self._plan_document(name, "versioning", _ENABLED)
         if status == "Suspended":
-            self._document(name, "versioning", _SUSPENDED, is_final=True)
+            self._plan_document(name, "versioning", _SUSPENDED, is_final=True)
         if "<ExcludedPrefixes>" in document or _read_element(document, "ExcludeFolders") == "true":
             self._plan.notes.append(f"bucket {name} keeps versions of all keys, without MinIO's exclusions")
 
@@ -177,7 +181,7 @@ class BucketPlanner:
         rules = translate_lifecycle(document, self._classes, lambda text: plan.check("lifecycle", text, name).problem)
         plan.notes += [f"bucket {name}: {what}" for what in rules.notes]
         plan.omissions += [f"bucket {name}: {what}" for what in rules.omissions]
-        self._document(name, "lifecycle", rules.document, is_final=True)
+        self._plan_document(name, "lifecycle", rules.document, is_final=True)
 
     def _plan_quota(self, name: str, document: str, *, exists: bool) -> None:
         client = self._client
@@ -191,7 +195,9 @@ class BucketPlanner:
             return
         self._plan.omissions.append(f"bucket {name}: its quota, which cannot be read")
 
-    def _document(self, name: str, kind: str, document: str, *, is_final: bool = False, replaces: bool = False) -> None:
+    def _plan_document(
+        self, name: str, kind: str, document: str, *, is_final: bool = False, replaces: bool = False
+    ) -> None:
         plan, client = self._plan, self._client
         if not (document or replaces) or (checked := plan.check(kind, document, name)).unchanged:
             return

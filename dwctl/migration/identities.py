@@ -60,7 +60,7 @@ class IdentityPlanner:
         keys = defaultdict[str, list[Key]](list)
         for key in (*export.users, *export.service_accounts):
             keys[key.parent].append(key)
-        groups = {name: self._group(name) for name in sorted(export.groups)}
+        groups = {name: self._plan_group(name) for name in sorted(export.groups)}
         for user in sorted(export.users, key=lambda account: account.id):
             user_groups = {name: target for name, target in groups.items() if user.id in export.groups[name].members}
             if (disabled := [name for name in user_groups if not export.groups[name].enabled]) and user.enabled:
@@ -111,7 +111,7 @@ class IdentityPlanner:
             self._lost_denials |= {name} if translated.denies else set()
             return
         if is_used:
-            self._note_narrowings(f"policy {name}", policy)
+            self._record_stricter_access(f"policy {name}", policy)
         target = self._claim_name("policy", name)
         if (
             target in self._policies
@@ -127,7 +127,7 @@ class IdentityPlanner:
         self._policy_names[name] = target
         self._by_user_name |= {name} if "aws:user" in translated.document else set()
 
-    def _note_narrowings(self, holder: str, policy: object) -> None:
+    def _record_stricter_access(self, holder: str, policy: object) -> None:
         for what in dict.fromkeys(describe_stricter_access(json.dumps(policy))):
             self._narrowed[what].append(holder)
 
@@ -135,7 +135,7 @@ class IdentityPlanner:
         client = self._client
         return means_the_same(client.ask(client.iam.GetIamPolicy, client.iam_pb.IamName(name=name)).document, document)
 
-    def _group(self, name: str) -> str:
+    def _plan_group(self, name: str) -> str:
         plan, client, target = self._plan, self._client, self._claim_name("group", name)
         wanted = self._map_policy_names(f"group {name}", self._get_group_policies(name))
         if not self._export.groups[name].enabled:
@@ -152,7 +152,7 @@ class IdentityPlanner:
     def _plan_user(
         self, name: str, keys: list[Key], policies: tuple[str, ...], groups: dict[str, str], *, enabled: bool
     ) -> None:
-        plan, client, target = self._plan, self._client, self._name_user(name, keys)
+        plan, client, target = self._plan, self._client, self._choose_user_name(name, keys)
         if target in self._kept:
             missing = ", ".join(key.id for key in keys if key.id not in self._holders)
             plan.notes.append(f"user {target} is left as it is" + (f", without the keys {missing}" if missing else ""))
@@ -185,8 +185,12 @@ class IdentityPlanner:
             limit = key.policy and limit_key_policy(key.policy, map(self._export.policies.get, held))
             self._plan_key(replace(key, policy=limit), target, is_renamed=target != name)
 
-    def _name_user(self, name: str, keys: list[Key]) -> str:
-        """Chooses the user's name in dwd. It avoids administrators' names, so the keys do not gain their rights."""
+    def _choose_user_name(self, name: str, keys: list[Key]) -> str:
+        """Chooses the user's name in dwd.
+
+        If an administrator already has the name, a prefix is added, so that the migrated keys do not gain administrator
+        rights.
+        """
         target, holders = _sanitize_name("user", name), {self._holders.get(key.id) for key in keys}
         is_taken = target in self._users and self._users[target].admin and target not in holders | self._kept
         was_renamed = _sanitize_name("user", RENAMED_PREFIX + name) in holders
@@ -239,7 +243,7 @@ class IdentityPlanner:
             return
         if translated.dropped:
             plan.notes.append(f"key {key.id} loses {first_few(translated.dropped)}, which dwd does not have")
-        self._note_narrowings(f"key {key.id}", key.policy or {})
+        self._record_stricter_access(f"key {key.id}", key.policy or {})
         request = client.pb.CreateAccessKeyRequest(
             user=user, id=key.id, secret=key.secret, expires_unix_ms=key.expires_unix_ms, policy=policy
         )
@@ -266,24 +270,24 @@ class IdentityPlanner:
 
     def _find_difference(self, key: Key, stored: admin_pb2.AccessKey) -> str:
         has_other_expiry = key.is_expiry_known and stored.expires_unix_ms != key.expires_unix_ms
-        if has_other_expiry or not self._has_limit(stored, key.policy):
+        if has_other_expiry or not self._has_same_key_policy(stored, key.policy):
             return "policy or expiry"
-        return "" if self._has_secret(key) else "secret"
+        return "" if self._has_same_secret(key) else "secret"
 
-    def _has_secret(self, key: Key) -> bool:
+    def _has_same_secret(self, key: Key) -> bool:
         request = self._client.iam_pb.VerifyAccessKeyRequest(id=key.id, secret=key.secret)
         return bool(self._client.ask(self._client.iam.VerifyAccessKey, request).matches)
 
     def _check_key_reuse(self, key: Key) -> str:
         try:
-            _ = self._has_regions and self._has_secret(key)
+            _ = self._has_regions and self._has_same_secret(key)
         except AlreadyExists:
             return "it was deleted here, and regions cannot use an ID twice; give its application a new key"
         except NotFound:
             pass
         return ""
 
-    def _has_limit(self, key: admin_pb2.AccessKey, policy: object) -> bool:
+    def _has_same_key_policy(self, key: admin_pb2.AccessKey, policy: object) -> bool:
         if policy is None or not key.has_policy:
             return policy is None and not key.has_policy
         stored = self._client.ask(self._client.iam.GetAccessKey, self._client.iam_pb.GetAccessKeyRequest(id=key.id))
@@ -302,7 +306,10 @@ class IdentityPlanner:
         return names
 
     def _claim_name(self, kind: str, name: str, *, prefix: str = "") -> str:
-        """Returns a name that dwd accepts. Key IDs do not change, so applications do not notice."""
+        """Converts a MinIO name to a name that dwd accepts, and reserves it. A collision is recorded as a conflict.
+
+        Access key IDs do not change, so applications do not notice a renaming.
+        """
         target = _sanitize_name(kind, prefix + name)
         if (first := self._claimed.setdefault((kind, target), name)) != name:
             self._plan.conflicts.append(f"{kind} {first} and {kind} {name} would both be {target}; rename one in MinIO")

@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 
-def _name_actions(verbs: str, nouns: str) -> frozenset[str]:
+def _build_actions(verbs: str, nouns: str) -> frozenset[str]:
     return frozenset(f"s3:{verb}{noun}" for verb in verbs.split() for noun in nouns.split())
 
 
@@ -28,24 +28,24 @@ _SETTINGS = """
 DECIDED_BY = {
     **{f"s3:{verb}ObjectVersion": f"s3:{verb}Object" for verb in ("Get", "Delete")},
     **{f"s3:{verb}ObjectVersionTagging": f"s3:{verb}ObjectTagging" for verb in ("Get", "Put", "Delete")},
-    **{action: f"s3:{verb}BucketPolicy" for verb in ("Get", "Put") for action in _name_actions(verb, _LIKE_POLICY)},
+    **{action: f"s3:{verb}BucketPolicy" for verb in ("Get", "Put") for action in _build_actions(verb, _LIKE_POLICY)},
     "s3:DeleteBucketWebsite": "s3:PutBucketPolicy",
     "s3:ListBucketVersions": "s3:ListBucket",
 }
 """Maps a dwd action to the action that MinIO checks for the same request."""
-ON_OBJECT_ACLS = _name_actions("Get Put", "ObjectAcl ObjectVersionAcl")
+ON_OBJECT_ACLS = _build_actions("Get Put", "ObjectAcl ObjectVersionAcl")
 ON_OBJECTS = (
-    _name_actions("Get Put Delete", "Object ObjectTagging ObjectVersionTagging")
-    | _name_actions("Get Put", "ObjectLegalHold ObjectRetention")
-    | _name_actions("GetObject", "Attributes Version VersionAttributes VersionForReplication")
-    | _name_actions("Replicate", "Delete Object Tags")
+    _build_actions("Get Put Delete", "Object ObjectTagging ObjectVersionTagging")
+    | _build_actions("Get Put", "ObjectLegalHold ObjectRetention")
+    | _build_actions("GetObject", "Attributes Version VersionAttributes VersionForReplication")
+    | _build_actions("Replicate", "Delete Object Tags")
     | {"s3:AbortMultipartUpload", "s3:BypassGovernanceRetention", "s3:DeleteObjectVersion"}
     | {"s3:ListMultipartUploadParts", "s3:RestoreObject"}
 )
 ON_BUCKETS = (
-    (_name_actions("Get Put", _SETTINGS + _LIKE_POLICY) - ON_OBJECT_ACLS)
-    | _name_actions("Delete", "Bucket BucketPolicy BucketWebsite")
-    | _name_actions("List", "AllMyBuckets Bucket BucketMultipartUploads BucketVersions")
+    (_build_actions("Get Put", _SETTINGS + _LIKE_POLICY) - ON_OBJECT_ACLS)
+    | _build_actions("Delete", "Bucket BucketPolicy BucketWebsite")
+    | _build_actions("List", "AllMyBuckets Bucket BucketMultipartUploads BucketVersions")
     | {"s3:CreateBucket", "s3:GetBucketLocation", "s3:GetBucketPolicyStatus"}
 )
 ACTIONS = ON_BUCKETS | ON_OBJECTS | ON_OBJECT_ACLS
@@ -56,7 +56,7 @@ def expand_actions(patterns: Iterable[str]) -> frozenset[str]:
 
 
 def match_actions(statement: Mapping[str, Any]) -> frozenset[str]:
-    """Returns the actions that a statement names in MinIO, where GetObjectVersion also names GetObject."""
+    """Returns the actions that a statement covers in MinIO, where GetObjectVersion implies GetObject."""
     named, excepted = (
         expand_actions([*patterns, "s3:GetObject"] if "s3:GetObjectVersion" in patterns else patterns)
         for patterns in (statement.get("Action", ["s3:*"]), statement.get("NotAction", []))
@@ -65,7 +65,10 @@ def match_actions(statement: Mapping[str, Any]) -> frozenset[str]:
 
 
 def translate_actions(statement: Mapping[str, Any]) -> frozenset[str]:
-    """Returns the actions that the statement must name in dwd. A Deny also keeps those that MinIO never checks."""
+    """Returns the actions that the statement needs in dwd to have the same effect as in MinIO.
+
+    A Deny statement also keeps actions that MinIO never checks.
+    """
     named = match_actions(statement)
     decided = frozenset(action for action in ACTIONS if DECIDED_BY.get(action, action) in named)
     if statement["Effect"] != "Allow":
@@ -78,7 +81,10 @@ def translate_actions(statement: Mapping[str, Any]) -> frozenset[str]:
 
 
 def spell_actions(actions: Set[str], statement: Mapping[str, Any]) -> dict[str, list[str]]:
-    """Returns the Action or NotAction that names exactly `actions`. It keeps the statement's wildcards if they fit."""
+    """Builds an Action or NotAction element that covers exactly `actions`.
+
+    The statement's wildcard patterns are kept if they match nothing outside `actions`.
+    """
     patterns = statement.get("Action", ["s3:*"])
     can_invert = "Principal" not in statement  # `mc anonymous` loses the NotAction of a bucket policy
     if can_invert and expand_actions(patterns) == ACTIONS and 0 < len(ACTIONS - actions) < len(actions):

@@ -14,7 +14,7 @@ Conditions = dict[str, dict[str, Any]]
 _NEVER_ABSENT = frozenset({"aws:referer", "aws:useragent", "s3:versionid"})
 """MinIO gives these keys an empty value if the request has none."""
 OF_SIGNED_REQUESTS = frozenset({"aws:username", "s3:authtype", "s3:signatureversion"})
-"""MinIO gives these an empty value in an anonymous request."""
+"""The condition keys to which MinIO gives an empty value in an anonymous request."""
 _ALL, _ANY = "ForAllValues", "ForAnyValue"
 
 
@@ -35,13 +35,17 @@ def translate_conditions(given: Mapping[str, Mapping[str, Any]], *, is_anonymous
                 if "true" in texts:
                     return None
                 continue
-            for name, wanted in _rewrite(operator, values, texts, is_never_absent=key.lower() in never_absent):
+            for name, wanted in _translate_operator(
+                operator, values, texts, is_never_absent=key.lower() in never_absent
+            ):
                 if translated.setdefault(name, {}).setdefault(key, wanted) != wanted:
                     raise InvalidArgument("migrate.export", f"its conditions on {key} cannot be combined")
     return translated
 
 
-def _rewrite(operator: str, values: object, texts: list[str], *, is_never_absent: bool) -> Iterator[tuple[str, object]]:
+def _translate_operator(
+    operator: str, values: object, texts: list[str], *, is_never_absent: bool
+) -> Iterator[tuple[str, object]]:
     quantifier, _, bare = operator.rpartition(":")
     is_negated = "Not" in bare
     if is_never_absent and bare.startswith("String"):

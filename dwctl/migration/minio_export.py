@@ -77,14 +77,14 @@ def read_iam(path: Path) -> IamExport:
     with _translate_errors(path, "mc admin cluster iam export"):
         files = {name.name: text for name, text in _read_files(path).items()}
 
-        def entries(name: str) -> dict[str, Any]:
+        def parse_entries(name: str) -> dict[str, Any]:
             try:
                 return dict(json.loads(files[f"{name}.json"]) or {})
             except json.JSONDecodeError as error:
                 raise KeyError(f"valid JSON in {name}.json, line {error.lineno}, column {error.colno}") from None
 
-        def mappings(name: str) -> dict[str, tuple[str, ...]]:
-            listed = {holder: entry["policy"].split(",") for holder, entry in entries(name).items()}
+        def parse_attachments(name: str) -> dict[str, tuple[str, ...]]:
+            listed = {holder: entry["policy"].split(",") for holder, entry in parse_entries(name).items()}
             return {
                 holder: names
                 for holder, policies in listed.items()
@@ -94,22 +94,27 @@ def read_iam(path: Path) -> IamExport:
         return IamExport(
             users=tuple(
                 Key(id=name, secret=_require_text(entry["secretKey"]), parent=name, enabled=_is_enabled(entry))
-                for name, entry in entries("users").items()
+                for name, entry in parse_entries("users").items()
             ),
-            service_accounts=tuple(_parse_service_account(name, entry) for name, entry in entries("svcaccts").items()),
+            service_accounts=tuple(
+                _parse_service_account(name, entry) for name, entry in parse_entries("svcaccts").items()
+            ),
             groups={
                 name: Group(members=tuple(map(_require_text, entry.get("members") or ())), enabled=_is_enabled(entry))
-                for name, entry in entries("groups").items()
+                for name, entry in parse_entries("groups").items()
             },
-            policies=entries("policies"),
-            of_users=mappings("user_mappings"),
-            of_groups=mappings("group_mappings"),
-            of_others=mappings("stsuser_mappings") if "stsuser_mappings.json" in files else {},
+            policies=parse_entries("policies"),
+            of_users=parse_attachments("user_mappings"),
+            of_groups=parse_attachments("group_mappings"),
+            of_others=parse_attachments("stsuser_mappings") if "stsuser_mappings.json" in files else {},
         )
 
 
 def read_buckets(path: Path) -> dict[str, dict[str, str]]:
-    """Returns the text of each bucket's files, by their names. Raises InvalidArgument."""
+    """Reads a bucket export. Maps each bucket to its configuration files, as text by file name.
+
+    Raises InvalidArgument.
+    """
     buckets: dict[str, dict[str, str]] = {}
     with _translate_errors(path, "mc admin cluster bucket export"):
         for name, text in sorted(_read_files(path).items()):
@@ -155,14 +160,14 @@ def _read_files(path: Path) -> dict[PurePosixPath, str]:
     if path.is_dir():
         paths = {PurePosixPath(file): file for file in path.resolve().rglob("*") if file.is_file()}
         _require_small(sum(file.stat().st_size for file in paths.values()))
-        return {name: read_text(file, bytes_max=BYTES_MAX) for name, file in paths.items() if _is_content(name)}
+        return {name: read_text(file, bytes_max=BYTES_MAX) for name, file in paths.items() if _is_export_file(name)}
     with zipfile.ZipFile(path) as archive:
         members = {PurePosixPath(file.filename.replace("\\", "/")): file for file in archive.infolist()}
         _require_small(sum(file.file_size for file in members.values()))
-        return {name: decode(archive.read(file)) for name, file in members.items() if _is_content(name)}
+        return {name: decode(archive.read(file)) for name, file in members.items() if _is_export_file(name)}
 
 
-def _is_content(name: PurePosixPath) -> bool:
+def _is_export_file(name: PurePosixPath) -> bool:
     return name.suffix in {".json", ".xml"} and not name.name.startswith(".")
 
 

@@ -100,12 +100,13 @@ def describe_stricter_access(document: str) -> Iterator[str]:
 
 
 def limit_key_policy(policy: Any, of_user: Iterable[Any]) -> Any:
-    """Adds a Deny on listing versions to a key's policy if the key and its user allow different listing actions.
+    """Returns an access key's policy, with an added Deny on listing versions where translation would widen access.
 
-    MinIO needs both to allow the same action, but after translation both name ListBucketVersions.
+    MinIO allows a listing only if the key's policy and its user's policies (`of_user`) allow the same listing action.
+    If they allow different actions, both translations would still name ListBucketVersions, so the Deny is needed.
     """
-    own = _find_sole_listings(policy)
-    if not any(_LISTINGS - listing in own for attached in of_user for listing in _find_sole_listings(attached)):
+    own = _find_unpaired_list_actions(policy)
+    if not any(_LISTINGS - listing in own for attached in of_user for listing in _find_unpaired_list_actions(attached)):
         return policy
     denial = {"Effect": "Deny", "Action": ["s3:ListBucketVersions"], "Resource": [f"{_ARN}*"]}
     return {"Statement": [*_read_statements(policy), denial]}
@@ -128,7 +129,7 @@ def _describe_wider_denial(statement: Statement) -> Iterator[str]:
         yield "a Deny on the tags of versions takes effect, which MinIO ignores"
 
 
-def _find_sole_listings(policy: Any) -> set[frozenset[str]]:
+def _find_unpaired_list_actions(policy: Any) -> set[frozenset[str]]:
     try:
         allowing = [statement for statement in _read_statements(policy) if statement["Effect"] == "Allow"]
     except InvalidArgument:
@@ -137,7 +138,10 @@ def _find_sole_listings(policy: Any) -> set[frozenset[str]]:
 
 
 def _read_statements(policy: Any) -> list[Statement]:
-    """Returns the statements with lists for single values, and without empty elements. Raises InvalidArgument."""
+    """Returns a policy's statements in normalized form. Raises InvalidArgument.
+
+    A single action or resource is wrapped in a list, and empty elements are removed.
+    """
     policy = json.loads(json.dumps(policy).replace("${aws:userid}", "${aws:username}"))
     statements: list[Any] = _to_list(policy.get("Statement")) if isinstance(policy, dict) else [None]
     if not all(map(_is_well_formed, statements)):
@@ -187,7 +191,7 @@ def _split_for_bucket(statement: Statement, actions: frozenset[str]) -> Iterator
         actions &= match_actions(statement)
     else:
         yield actions & ON_OBJECT_ACLS, {f"{bucket}/*" for bucket in buckets}
-        patterns = _add_folders(patterns)
+        patterns = _add_trailing_slash_forms(patterns)
     yield (
         _drop_inapplicable(statement, actions - ON_OBJECT_ACLS - {"s3:CreateBucket", "s3:ListAllMyBuckets"}, patterns),
         patterns,
@@ -195,8 +199,11 @@ def _split_for_bucket(statement: Statement, actions: frozenset[str]) -> Iterator
 
 
 def _split_for_user(statement: Statement, actions: frozenset[str]) -> Iterator[tuple[frozenset[str], set[str]]]:
-    """Yields pairs of actions and resources. Bucket and object actions stay together if the meaning is the same."""
-    objects = _add_folders(_get_patterns(statement))
+    """Splits a statement of a user policy into pairs of actions and resource patterns.
+
+    Bucket actions and object actions share one pair, unless that would change what the statement matches.
+    """
+    objects = _add_trailing_slash_forms(_get_patterns(statement))
     buckets = _match_buckets(objects)
     whole = {bucket if bucket in objects and bucket.endswith("*") else f"{bucket}/*" for bucket in buckets}
     adds_objects = any(
@@ -238,7 +245,10 @@ def _drop_inapplicable(statement: Statement, actions: frozenset[str], patterns: 
 
 
 def _match_buckets(patterns: Iterable[str]) -> set[str]:
-    """Returns patterns that match a bucket's name exactly if MinIO matches one of `patterns` with that bucket."""
+    """Converts MinIO resource patterns to patterns on bucket names.
+
+    The result matches exactly the buckets that MinIO would match with `patterns`.
+    """
     buckets = set[str]()
     for pattern in patterns:
         if pattern.endswith("*") or not _has_wildcard(pattern):
@@ -248,7 +258,7 @@ def _match_buckets(patterns: Iterable[str]) -> set[str]:
     return {bucket for bucket in buckets if bucket and "/" not in bucket}
 
 
-def _add_folders(patterns: set[str]) -> set[str]:
+def _add_trailing_slash_forms(patterns: set[str]) -> set[str]:
     return patterns | {f"{name}/" for name in patterns if "/" in name and name[-1] != "/" and not _has_wildcard(name)}
 
 
@@ -265,10 +275,13 @@ def _can_match_objects(pattern: str) -> bool:
 
 
 def _confine_to_anonymous(statements: list[Statement]) -> tuple[list[Statement], bool]:
-    """Returns the statements of a bucket policy, and whether a Deny among them still applies to signed requests.
+    """Restricts a bucket policy's statements to anonymous requests where possible, by adding a condition.
 
-    `mc anonymous` cannot remove an Allow with an added condition, so one that it might edit applies to users too.
-    Only objects.minio_compatible prevents that. Every Deny is then shared too, or users could get more than the public.
+    Returns the statements, and whether any Deny still applies to signed requests.
+
+    `mc anonymous` cannot remove an Allow that has an added condition. An Allow that `mc` might edit is therefore left
+    unrestricted, and also applies to users unless objects.minio_compatible is on. Every Deny is then left unrestricted
+    too, because users could otherwise get more access than the public.
     """
     denials = [statement for statement in statements if statement["Effect"] == "Deny"]
     shared = list(filter(_is_editable_by_mc, statements))

@@ -10,7 +10,11 @@ from dwd.base.frozen import frozen
 
 @frozen
 class Source:
-    """The source server. `addresses` has its current address first. `aliases` names the remotes at its addresses."""
+    """The MinIO server being migrated.
+
+    `addresses` lists its current address, then its former addresses. `aliases` holds the names of all remotes that
+    point to any of these addresses.
+    """
 
     remote: str
     addresses: tuple[str, ...]

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 IMPORT, MIRROR = "bucket.import", "bucket.mirror"
 MIRRORS_MAX = 40
-"""A cluster runs at most 64 jobs, and needs some for itself."""
+"""The most mirror jobs that a migration runs. A cluster runs at most 64 jobs, and needs some for its own work."""
 IMPORTS_AT_ONCE = 4
 _CAUSES = {
     "transfer.empty_source": "it is empty in MinIO; if that is right, empty it here with `dwctl bucket empty`",
@@ -41,9 +41,10 @@ class Transfers:
         return {job.arguments["here"] for job in self._list_jobs(MIRROR) if job.arguments["remote"] in self._aliases}
 
     def copy(self, buckets: Sequence[str], every_seconds: int) -> list[str]:
-        """Imports and starts mirroring each bucket without a mirror. Returns those that exceed MIRRORS_MAX.
+        """Imports each bucket that has no mirror yet, and starts mirroring it.
 
-        A mirror through another remote is replaced, because that may have a former address.
+        Returns the buckets left without a mirror because of MIRRORS_MAX. A mirror that uses another remote is replaced,
+        because that remote may point to a former address of the server.
         """
         self._cancel((job for job in self._list_jobs(MIRROR) if job.arguments["remote"] != self._remote), buckets)
         mirrored, unmirrored = self.list_mirrored_buckets(), []
