@@ -152,7 +152,10 @@ def print_version(*, asked: bool) -> None:
 
 
 def command_tree(first_word: str = "") -> typer.Typer:
-    """Returns all commands, or only the group that a command line begins with: loading all is slow."""
+    """Builds the command tree.
+
+    If `first_word` names a group or command, only that part is loaded, because loading everything is slow.
+    """
     app = typer.Typer(
         name="dwctl",
         help=(

@@ -29,7 +29,10 @@ from dwd.base.exits import report
 from dwd.base.terminal import has_colours, styled, width_of
 
 DOCUMENTS = frozenset({Form.JSON, Form.YAML})
-"""In these forms an error is a document too: one line of JSON, which is YAML as well."""
+"""The output formats in which errors are machine-readable too.
+
+An error is printed as one line of JSON, which is also valid YAML.
+"""
 
 
 @frozen
@@ -50,7 +53,10 @@ class Output:
         return not self.as_json and sys.stdout.isatty()
 
     def for_question(self) -> Output:
-        """Returns the output for text that precedes a prompt. On a terminal it is shown in every format."""
+        """Returns the Output for text that the operator must read before a prompt.
+
+        If a prompt is possible, the text is shown even when a machine-readable format was selected.
+        """
         return Output() if can_ask() else self
 
     def console(self) -> Console:
@@ -64,7 +70,7 @@ class Output:
         return EscapingConsole(stderr=True)
 
     def value(self, document: Mapping[str, Any], human: str) -> None:
-        """Prints one answer: `human` for people, the document for scripts."""
+        """Prints a command's result: the text `human` by default, or `document` in a machine-readable format."""
         match self.form:
             case Form.PEOPLE:
                 print_line(human)
@@ -80,8 +86,10 @@ class Output:
                     print_exact(handles)
 
     def table(self, found: Table, document: Mapping[str, Any]) -> None:
-        """Prints rows: aligned on a terminal, tab-separated in a pipe, as CSV, or only their names. JSON and YAML show
-        `document`.
+        """Prints a table, aligned on a terminal and tab-separated in a pipe.
+
+        CSV output has the same rows, and --quiet prints only each row's identifier. JSON and YAML print `document`
+        instead.
         """
         if self.form in DOCUMENTS:
             self.value(document, "")
@@ -98,7 +106,7 @@ class Output:
             print_line(f"no {found.title}")
 
     def lines(self, lines: Iterable[Line]) -> None:
-        """Prints lines for people that are laid out already, with their styles where the terminal has colours."""
+        """Prints lines that are already laid out. Their styles are applied if the terminal supports colors."""
         paint = styled if has_colours(sys.stdout) else lambda text, _style: text
         print_styled("\n".join("".join(paint(escape_invisible(text), style) for text, style in line) for line in lines))
 
@@ -171,7 +179,7 @@ class Output:
 
 
 def chosen_output() -> Output:
-    """Returns the Output for the selected format, for code that is not passed one."""
+    """Returns the Output for the format selected on the command line, for code that has no `sink` parameter."""
     return Output(as_json=current().form is not Form.PEOPLE)
 
 
@@ -197,9 +205,10 @@ def print_stderr(text: str) -> None:
 
 
 def fitted(text: str, stream: TextIO) -> str:
-    """Escapes text for people, and on a terminal breaks long lines at words.
+    """Prepares human-readable text for `stream`. On a terminal, escapes the text and wraps long lines between words.
 
-    A pipe may end at a terminal, or in a file that is read again. There only text with control characters is escaped.
+    Piped text is escaped only if it contains control characters. A pipe may lead to a terminal, which needs protection,
+    or to a file that is read back.
     """
     if not stream.isatty():
         return escape_lines(text) if has_controls(text.replace("\r\n", "\n")) else text
@@ -231,7 +240,7 @@ def print_line(text: str) -> None:
 
 
 def print_exact(text: str, *, end: str = "\n") -> None:
-    """Prints text that a program may read, or that is laid out already. No line of it is broken."""
+    """Prints text without wrapping it, because a program may read the text or it is already laid out."""
     print_styled(escape_lines(text) if sys.stdout.isatty() else text, end=end)
 
 

@@ -52,7 +52,10 @@ class ProbeResult:
 
 
 def explain(addresses: Sequence[str], ours: Credentials) -> DwError:
-    """Probes unresponsive addresses, and returns an error with each cause and a hint for the most informative."""
+    """Probes addresses that did not respond, and returns an error that lists why each failed.
+
+    The error's type and hint come from the most informative failure.
+    """
     chosen = addresses[:ADDRESSES_MAX]
     with tempfile.TemporaryDirectory(prefix="dwctl-") as folder:
         pair = f"{folder}/pair.pem"
@@ -220,13 +223,13 @@ def _resolve(host: str) -> list[str]:
     """Resolves a host name in a daemon thread, because the system resolver has no timeout."""
     answer = Future[list[str]]()
 
-    def ask() -> None:
+    def look_up_host() -> None:
         try:
             answer.set_result([str(info[4][0]) for info in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)])
         except (OSError, ValueError) as error:
             answer.set_exception(socket.gaierror(0, getattr(error, "strerror", "invalid host name")))
 
-    threading.Thread(target=ask, daemon=True).start()
+    threading.Thread(target=look_up_host, daemon=True).start()
     try:
         return answer.result(STEP_SECONDS)[:ADDRESSES_MAX]
     except TimeoutError:

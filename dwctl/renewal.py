@@ -32,7 +32,7 @@ def renew_when_due(client: AdminClient, cluster: ClusterContext) -> None:
     """Renews the certificate if it is due, and ignores failures."""
     try:
         credentials = read_credentials(cluster)
-        if not credentials.needs_renewal(now_unix_ms()) or _was_tried(cluster):
+        if not credentials.needs_renewal(now_unix_ms()) or _has_failed_recently(cluster):
             return
         _record_attempt(cluster)
         renew(client, cluster, credentials, seconds=RENEW_SECONDS)
@@ -92,7 +92,7 @@ def _tried(cluster: ClusterContext) -> Path:
     return cluster.certificate.with_name(f".{cluster.certificate.name}.renewal")
 
 
-def _was_tried(cluster: ClusterContext) -> bool:
+def _has_failed_recently(cluster: ClusterContext) -> bool:
     """Returns whether a renewal failed recently. A timestamp in the future is ignored."""
     try:
         return 0 <= time.time() - _tried(cluster).stat().st_mtime < RETRY_SECONDS

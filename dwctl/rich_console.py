@@ -1,4 +1,4 @@
-"""The console through which rich draws. It reads no markup and no emoji codes, and escapes control characters."""
+"""Provides a `rich` console that ignores markup and emoji codes, and escapes control characters."""
 
 from __future__ import annotations
 

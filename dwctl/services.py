@@ -1,4 +1,7 @@
-"""The services of the admin API with their messages. Each is imported at its first use: a verb needs one or two."""
+"""Provides the admin API's service stubs and message modules.
+
+Each service is imported on first use, because a command needs only one or two.
+"""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2
 
 Client: TypeAlias = "AdminClient"
-"""Names the client's type without importing grpc. A verb with a parameter of this type is given a `LazyClient`."""
+"""The client's type, named without importing grpc. A command parameter of this type receives a `LazyClient`."""
 JsonFlag = Annotated[bool, typer.Option("--json", help="Print JSON for scripts.")]
 ContextOption = Annotated[
     str | None,
@@ -40,7 +40,7 @@ STATUS_SECONDS = 10.0
 class LazyClient:
     """A proxy for `AdminClient` that connects on first use, so a command can validate input or prompt first.
 
-    Hazard: the first use must come before the verb starts threads, and outside of any handler of DwError.
+    Hazard: the first use must come before the command starts threads, and outside of any handler of DwError.
     """
 
     def __init__(self, cleanup: ExitStack, context: str | None) -> None:

@@ -153,10 +153,10 @@ def select_visible_columns(found: Table, width: int) -> tuple[int, ...]:
 
 
 def lay_out_table(found: Table, width: int) -> list[Line]:
-    """Returns lines of at most `width` columns.
+    """Lays out a table as lines that are at most `width` characters wide.
 
-    Ranked columns are left out until the rest fits. Long text folds within its own column, and only there. Where even
-    that does not fit, each row becomes a block with one fact a line.
+    Columns are hidden, highest rank first, until the rest fit. Long text wraps within its own column. If the table
+    still does not fit, each row becomes a block with one field per line.
     """
     cells = _escape_cells(found)
     widths = _measure_columns(found.columns, cells)
@@ -172,14 +172,14 @@ def lay_out_table(found: Table, width: int) -> list[Line]:
 
 
 def for_terminal(found: Table, width: int) -> Text:
-    """Returns the table as a part of a page that rich draws."""
+    """Lays out the table as `rich` text, for use within a larger page."""
     from rich.text import Text
 
     return Text("\n", no_wrap=True).join(Text.assemble(*line) for line in lay_out_table(found, width))
 
 
 def when(unix_ms: int) -> str:
-    """Unix milliseconds as UTC: "2026-03-01 12:00:00Z"."""
+    """Formats Unix milliseconds as UTC, such as "2026-03-01 12:00:00Z". Zero becomes "-"."""
     return format_time(unix_ms) if unix_ms else "-"
 
 

@@ -69,7 +69,7 @@ def is_certificate_of(context: ClusterContext, authority: str) -> bool:
 
 
 def merge(present: bytes, received: bytes) -> bytes:
-    """Returns the received CAs, then the present CAs that are newer than all of those.
+    """Merges two PEM bundles of CAs. Keeps all received CAs, then any present CA newer than every received CA.
 
     Raises ValueError for invalid PEM.
     """

@@ -45,7 +45,10 @@ class Collector:
         self._unreached: dict[NodeEntry, list[str]] = {}
 
     def collect(self, nodes: Sequence[NodeEntry], advance: Callable[[int, int], None]) -> None:
-        """Collects all pieces, and passes the finished and total counts to `advance`."""
+        """Collects all files.
+
+        After each file, even a failed one, calls `advance` with the finished and total counts.
+        """
         work = [partial(self._collect_cluster_piece, *arguments) for arguments in _list_cluster_requests(self._client)]
         work += [partial(self._collect_node_piece, self._client, node, name) for name in NODE_PIECES for node in nodes]
         _run_concurrently(work, advance)

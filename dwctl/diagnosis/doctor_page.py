@@ -21,7 +21,10 @@ INDENT = 12
 
 
 def lines(found: diagnosis_pb2.RunChecksReply, width: int, *, everything: bool) -> Iterator[Line]:
-    """Yields the report's lines. With `everything`, it includes all findings and the checks without any."""
+    """Yields the report's lines.
+
+    With `everything`, all findings are listed, and so are the checks that found nothing.
+    """
     for check in found.checks:
         if check.findings:
             yield from _render_check(check, width, None if everything else FINDINGS_SHOWN_MAX)

@@ -1,4 +1,7 @@
-"""Follows a run to its end, through whichever node answers, and runs its scripts where the operator allowed that."""
+"""Follows a runbook run until it ends, through any node that responds.
+
+The run's script steps are executed on this machine if the operator allowed scripts.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,10 @@ if TYPE_CHECKING:
 LOOK_SECONDS = 0.5
 ASK_SECONDS = 2.0
 OUTPUT_BYTES_MAX = 64 * 1024
-"""This is far more than the cluster stores, so that no secret is cut in two before the cluster redacts it."""
+"""The most script output that is sent to the cluster.
+
+The limit is far above what the cluster stores, so that no secret is cut in two before the cluster redacts it.
+"""
 
 
 class Follower:
@@ -123,24 +129,31 @@ class Follower:
             self._unreported = report
 
     def _is_cancelled(self, client: Client, path: str) -> bool:
-        """Checks the step, because a cancelled run still runs undo scripts. A script continues if no node answers."""
+        """Returns whether the script's step was abandoned or the run has ended.
 
-        def ask(node: Client) -> bool:
+        The run's cancellation is not enough, because a canceled run still executes undo scripts. Returns False if no
+        node responds, so that the script continues.
+        """
+
+        def is_step_over(node: Client) -> bool:
             request = node.runbooks_pb.GetRunbookRunRequest(job=self._job, brief=True)
             run = node.ask(node.runbooks.GetRunbookRun, request, seconds=ASK_SECONDS)
             return run.over or any(step.step == path and step.state == "abandoned" for step in run.steps)
 
         with suppress(DwError):
-            return ask(client)
+            return is_step_over(client)
         with suppress(DwError), admin(self._context) as fallback:
-            return ask(fallback)
+            return is_step_over(fallback)
         return False
 
 
 def run_script(
     script: str, environment: Mapping[str, str], seconds: float, cancelled: Callable[[], bool] = lambda: False
 ) -> tuple[int, str] | None:
-    """Returns the exit code and the output. On timeout or cancellation, kills the process tree and returns None."""
+    """Runs a shell script, and returns its exit code and output.
+
+    On timeout or cancellation, kills the script's process group and returns None.
+    """
     with (
         tempfile.TemporaryFile() as output,
         subprocess.Popen(

@@ -21,7 +21,7 @@ _COLOURS = {"done": "green", "planned": "cyan", "skipped": "dim", "failed": "red
 
 
 def document(run: pb.RunbookRun) -> dict[str, Any]:
-    """Returns the run for scripts, with inputs and outputs as values."""
+    """Converts a run to a JSON document, decoding the JSON input and output of each step."""
     fields = as_document(run)
     for step in fields["steps"]:
         step |= {name: json.loads(step.pop(f"{name}_json") or "null") for name in ("input", "output")}

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 COMMAND_SECONDS = 900.0
 PROGRAM = __name__.partition(".")[0] + ".main"
-"""It is started as a process, and never imported from here."""
+"""The name of dwctl's main module, which is run as a subprocess and never imported by this module."""
 
 
 class Trial:
@@ -30,7 +30,10 @@ class Trial:
         self.context = str(root / "cluster")
 
     def respond_to_step(self, job: str, step: pb.RunbookStep) -> None:
-        """Approves as another admin, or gives the prepared answer. Raises InvalidArgument where there is none."""
+        """Approves a waiting step as a second administrator, or gives the step its prepared answer.
+
+        Raises InvalidArgument if no answer was prepared.
+        """
         if step.wants == "approval":
             approver = self._root / f"approver{len(step.replies) + 1}"
             if not approver.exists():
@@ -54,7 +57,7 @@ class Trial:
 
 @contextmanager
 def trial(*, nodes: int, regions: str, answers: Mapping[str, str]) -> Iterator[Trial]:
-    """Starts the cluster, and removes it however the block ends."""
+    """Starts a temporary development cluster, and removes it when the block exits, even after an error."""
     with interruptible(), tempfile.TemporaryDirectory(prefix="dwd-runbook-") as root:
         scratch = Trial(Path(root), answers)
         try:

@@ -48,14 +48,14 @@ class Method:
         for name, value in fields.items():
             # Protobuf would take a string for a list of its letters.
             if isinstance(value, str) and request.DESCRIPTOR.fields_by_name[name].is_repeated:
-                raise self._refuse(name, "takes several values, not a string")
+                raise self._make_argument_error(name, "takes several values, not a string")
             try:
                 request.MergeFrom(request_type(**{name: value}))
             except (TypeError, ValueError, AttributeError):  # their messages may quote a secret
-                raise self._refuse(name, f"does not accept this {type(value).__name__} value") from None
+                raise self._make_argument_error(name, f"does not accept this {type(value).__name__} value") from None
         return request
 
-    def _refuse(self, field: str, problem: str) -> InvalidArgument:
+    def _make_argument_error(self, field: str, problem: str) -> InvalidArgument:
         message = f"argument {field} of {self._descriptor.name} {problem}"
         return InvalidArgument("dwctl.arguments", message, hint="see the method's signature with help()")
 

@@ -15,7 +15,10 @@ from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
 
 REUSE_SECONDS = 10.0
-"""An older connection is replaced. That picks up new credentials, and avoids a node that was lost during a pause."""
+"""How long a connection may be reused.
+
+Reconnecting picks up new credentials, and avoids a node that failed while the client was idle.
+"""
 
 
 @frozen
@@ -45,7 +48,7 @@ class Connections:
     @contextmanager
     def borrow(self) -> Iterator[AdminClient]:
         """Lends a recent connection. After a retryable error it is closed, so the next call chooses a node again."""
-        connection, reusable = self._take(), False
+        connection, reusable = self._reuse_or_connect(), False
         try:
             yield connection.admin
             reusable = True
@@ -60,7 +63,7 @@ class Connections:
         if connection := self._swap_idle(None):
             connection.cleanup.close()
 
-    def _take(self) -> _Connection:
+    def _reuse_or_connect(self) -> _Connection:
         if connection := self._swap_idle(None):
             if time.monotonic() < connection.expires:
                 return connection

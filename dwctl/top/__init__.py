@@ -1,1 +1,1 @@
-"""The live view of `dwctl top`. Only `screen` touches the terminal; everything else makes lines of values."""
+"""The live view of `dwctl top`. Only `screen` accesses the terminal. The other modules build the lines to draw."""

@@ -14,7 +14,7 @@ NUMBER_CHARS = 5
 
 @frozen(kw_only=False)
 class Cell:
-    """A cell without a `value` sorts by its text."""
+    """A table cell with its text and style. It sorts by `value`, or by its text if `value` is None."""
 
     text: str
     style: str = ""
@@ -48,7 +48,7 @@ def size(value: float | None) -> Cell:
 
 
 def seconds(value: float | None, *, slow: float | None = None) -> Cell:
-    """Renders "0.4ms", "35ms" or "1.2s". It is yellow from `slow` on."""
+    """Renders a duration such as "0.4ms", "35ms" or "1.2s". Values of at least `slow` seconds are yellow."""
     if value is None:
         return UNKNOWN
     amount, unit = next(
@@ -73,7 +73,10 @@ def bar(value: float | None, cells: int = 10, *, high: float = 0.85) -> Cell:
 
 
 def sparkline(values: Iterable[float], cells: int, *, top: float | None = None) -> str:
-    """Draws the last values against the highest of them, or against `top`. Only zero gets the lowest mark."""
+    """Draws the last `cells` values as a sparkline, scaled to `top` or else to their maximum.
+
+    Only zero gets the lowest bar.
+    """
     shown = list(values)[-cells:] if cells > 0 else []
     highest = top or max(shown, default=0.0)
     steps = len(LEVELS) - 1

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 LABEL_CHARS = 9
 FIGURES_CHARS = 57
-"""The sparklines begin here, so that they stand still while the figures change."""
+"""The screen column where sparklines start. It is fixed so that they do not move when the numbers change."""
 SPARKLINE_CELLS_MIN = 8
 
 

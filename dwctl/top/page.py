@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import diagnosis_pb2
 
 AIRY_LINES = 36
-"""From this height on, an empty line stands above each panel."""
+"""The minimum screen height at which a blank line is added above each panel."""
 FIGURE_CHARS = 16
 TURNS = {"nodes": 5, "shards": 2, "jobs": 2, "alerts": 2}
 """The rows that a panel gets per round when screen space is allocated. The default is one."""
@@ -46,7 +46,7 @@ class Picture:
 
 
 def page(picture: Picture, view: View, width: int, height: int) -> list[Line]:
-    """Returns exactly `height` lines, none wider than `width`."""
+    """Renders the whole screen as exactly `height` lines, none wider than `width`."""
     lines = head(picture.found, picture.rates, width, reasons_max=max(1, height // 12))
     if picture.trouble:
         lines[0] = justify_line([(f" {picture.trouble}", "bold red reverse")], [], width, fill=(" ", "red reverse"))
@@ -54,7 +54,7 @@ def page(picture: Picture, view: View, width: int, height: int) -> list[Line]:
     if view.helping:
         lines += _render_fields("keys", KEYS, view, width, room)
     elif view.opened:
-        lines += _opened(picture.panels[view.focus], view, width, room)
+        lines += _render_row_details(picture.panels[view.focus], view, width, room)
     else:
         lines += _render_panels(picture.panels, view, width, room, airy=height >= AIRY_LINES)
     body = (lines + [[]] * height)[: max(0, height - 1)]
@@ -62,13 +62,13 @@ def page(picture: Picture, view: View, width: int, height: int) -> list[Line]:
 
 
 def render_snapshot(picture: Picture, view: View, width: int) -> list[Line]:
-    """Returns the head and every row, for output that scrolls."""
+    """Renders the header and all rows of every panel, for output that is not limited to one screen."""
     lines = head(picture.found, picture.rates, width, reasons_max=len(picture.found.status.reasons) + 1)
     return below(lines, picture.panels, view, width)
 
 
 def below(lines: list[Line], panels: Sequence[Panel], view: View, width: int) -> list[Line]:
-    """Returns the lines, and below them every row of the panels."""
+    """Appends every panel, with all rows that pass the filter, to `lines`. Returns the lines cut to `width`."""
     for number, panel in enumerate(panels):
         rows = view.rows(panel)
         lines += [[], *_render_panel(number, panel, rows, view, width, len(rows), live=False)]
@@ -106,7 +106,7 @@ def _render_panel(
     ]
     if not on_screen:
         return lines
-    sizes = _sizes(panel, on_screen, width - 2, keep=column)
+    sizes = _fit_column_widths(panel, on_screen, width - 2, keep=column)
     if panel.headed:
         names = [
             (heading.name, "bold cyan" if focused and i == column else "dim") for i, heading in enumerate(panel.columns)
@@ -122,8 +122,8 @@ def _render_panel(
     return lines
 
 
-def _sizes(panel: Panel, rows: Sequence[Row], width: int, *, keep: int) -> dict[int, int]:
-    """Returns the widths of the columns that fit, by position. The column that sorts is always among them."""
+def _fit_column_widths(panel: Panel, rows: Sequence[Row], width: int, *, keep: int) -> dict[int, int]:
+    """Maps the index of each column that fits to its width. The sort column, `keep`, is always included."""
     widths = [
         max(
             len(column.name) * panel.headed,
@@ -154,7 +154,7 @@ def _render_rule(title: str, text: str, remark: str, width: int, *, focused: boo
     return justify_line(left, right if width_of_line([*left, *right]) < width else [], width, fill=("─", style))
 
 
-def _opened(panel: Panel, view: View, width: int, room: int) -> list[Line]:
+def _render_row_details(panel: Panel, view: View, width: int, room: int) -> list[Line]:
     row = next((candidate for candidate in panel.rows if candidate.key == view.cursor.get(panel.name)), None)
     if row is None:
         return _render_fields(panel.name, [("gone", "This row no longer exists.")], view, width, room)

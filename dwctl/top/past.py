@@ -1,4 +1,4 @@
-"""`dwctl top --since`: what the nodes and the operations did over a time, from the history of metrics."""
+"""Implements `dwctl top --since`, which summarizes node and S3 activity over a past period from stored metrics."""
 
 from __future__ import annotations
 
@@ -60,7 +60,10 @@ class Past:
     events: Sequence[events_pb2.Event]
 
     def figures(self, by: str) -> dict[str, dict[str, float]]:
-        """Returns the measures of each node or operation, or under "" those of the cluster."""
+        """Returns the period's aggregated metrics, grouped by the label `by` ("node" or "operation").
+
+        If `by` is empty, the cluster's totals are returned under the key "".
+        """
         by_label: dict[str, dict[str, float]] = {}
         for (name, label), result in zip(_TOTAL_QUERIES, self.whole.results, strict=False):
             for series in result.series if label == by else ():
@@ -152,7 +155,7 @@ def _render_gateway(stats: dict[str, float]) -> tuple[Cell, ...]:
 
 
 def _draw_peaks(values: list[float | None], room: int) -> str:
-    """Draws the peaks in at most `room` cells. A gap is left blank."""
+    """Draws a sparkline of at most `room` cells, each showing the peak of its interval. Gaps are left blank."""
     if room < 1 or not values:
         return ""
     room = min(room, len(values))

@@ -68,7 +68,7 @@ class Rates:
         self.cores: dict[str, float] = {}
         """The CPU cores that each daemon uses."""
         self.history: deque[tuple[float, float]] = deque(maxlen=HISTORY_MAX)
-        """Requests a second and their 99th percentile, the newest last."""
+        """Samples of requests per second and 99th percentile latency in seconds, newest last."""
         self.node_history: dict[str, deque[float]] = {}
         self._last: diagnosis_pb2.Overview | None = None
 
@@ -80,7 +80,7 @@ class Rates:
         before = {traffic.node: traffic for traffic in last.traffic}
         for traffic in now.traffic:
             if traffic.node in before:
-                self._take_node(before[traffic.node], traffic)
+                self._add_node_rates(before[traffic.node], traffic)
         self.total = _sum(self.nodes.values())
         self.history.append((self.total.requests, self.total.percentile(0.99) or 0.0))
         self.node_history = {
@@ -109,7 +109,7 @@ class Rates:
             "operations": [{"operation": name} | flow.document() for name, flow in sorted(self.operations.items())],
         }
 
-    def _take_node(self, old: diagnosis_pb2.NodeTraffic, new: diagnosis_pb2.NodeTraffic) -> None:
+    def _add_node_rates(self, old: diagnosis_pb2.NodeTraffic, new: diagnosis_pb2.NodeTraffic) -> None:
         seconds = new.uptime_seconds - old.uptime_seconds
         if seconds <= 0:
             return

@@ -1,6 +1,6 @@
 """Controls the terminal for `dwctl top`: reads single keys and redraws only the changed lines.
 
-Invariant: however dwctl ends or is suspended, SIGKILL apart, the terminal is as it was.
+Invariant: the terminal is restored whenever dwctl exits or is suspended, except after SIGKILL.
 Source: ECMA-48, and xterm's "Control Sequences" for the alternate screen and the keys.
 """
 
@@ -52,15 +52,15 @@ class Screen:
         handlers: dict[signal.Signals, Callable[[int, object], None]] = {
             signal.SIGWINCH: self._redraw,
             signal.SIGTSTP: self._suspend,
-            signal.SIGTERM: self._end,
-            signal.SIGHUP: self._end,
+            signal.SIGTERM: self._exit_on_signal,
+            signal.SIGHUP: self._exit_on_signal,
         }
         for number, handler in handlers.items():
             self._exits.callback(signal.signal, number, signal.signal(number, handler))
         # A signal may reach one of grpc's threads, which would leave `wait` asleep.
         self._exits.callback(signal.set_wakeup_fd, signal.set_wakeup_fd(self._waker, warn_on_full_buffer=False))
         self._exits.callback(self._restore_terminal)
-        self._take()
+        self._enter_full_screen()
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -90,14 +90,14 @@ class Screen:
     def draw(self, lines: Sequence[Line]) -> None:
         before, self._drawn = self._drawn, list(lines)
         changed = ((n, line) for n, line in enumerate(lines) if n >= len(before) or line != before[n])
-        _write("".join(f"\x1b[{number + 1};1H\x1b[2K{self._paint(line)}" for number, line in changed))
+        _write("".join(f"\x1b[{number + 1};1H\x1b[2K{self._apply_styles(line)}" for number, line in changed))
 
-    def _paint(self, line: Line) -> str:
+    def _apply_styles(self, line: Line) -> str:
         if not self._colours:
             line = [(text, " ".join(word for word in style.split() if word in NO_COLOURS)) for text, style in line]
         return "".join(styled(*piece) for piece in line)
 
-    def _take(self) -> None:
+    def _enter_full_screen(self) -> None:
         tty.setcbreak(self._keyboard, termios.TCSANOW)
         _write(ENTER)
         self._redraw()
@@ -114,9 +114,9 @@ class Screen:
     def _suspend(self, *_: object) -> None:
         self._restore_terminal()
         os.kill(os.getpid(), signal.SIGSTOP)
-        self._take()
+        self._enter_full_screen()
 
-    def _end(self, number: int, _frame: object) -> None:
+    def _exit_on_signal(self, number: int, _frame: object) -> None:
         raise SystemExit(128 + number)
 
 

@@ -38,7 +38,7 @@ class View:
     opened: bool = False
     helping: bool = False
     scrolled: int = 0
-    """Lines of the open row or of the help that are above the screen."""
+    """How many lines of the row details or the help have been scrolled off the top of the screen."""
     done: bool = False
 
     def sorting(self, panel: Panel) -> tuple[int, bool]:

@@ -26,7 +26,10 @@ RETURN_SECONDS = 180.0
 
 @contextmanager
 def upgrade_client(context: str | None) -> Iterator[Client]:
-    """Yields a client for a node with the upgrade API. Raises VersionRefused if none answers, and as `admin` does."""
+    """Connects to a node that has the upgrade API, and yields its client.
+
+    Raises VersionRefused if no such node responds, and DwError if connecting fails.
+    """
     with admin(context) as first, _connect_to_capable_node(first) as client:
         yield client
 

@@ -23,7 +23,7 @@ def checks_table(checks: Iterable[upgrades_pb2.UpgradeCheck]) -> Table:
 
 
 def remedies(checks: Iterable[upgrades_pb2.UpgradeCheck]) -> Iterator[str]:
-    """Yields a line for each blocker."""
+    """Yields a line of advice for each pre-flight check that blocks the upgrade."""
     for item in checks:
         if item.state == "blocks":
             yield f"{item.check}: {item.hint}" + (f"; or accept it with --waive {item.check}" if item.waivable else "")

@@ -18,10 +18,13 @@ ROLL, ROLLBACK = "upgrade.roll", "upgrade.rollback"
 
 @contextmanager
 def awaiting_rollback(context: str | None, client: AdminClient, target: str = "") -> Iterator[More]:
-    """Wraps the job of an upgrade to `target`, or of the newest upgrade.
+    """Wraps an upgrade or rollback job, so that the command waits until rolled-back nodes are running again.
 
-    Yields the `more` callback for a rollback job, which waits for the nodes that are up now. Waits for them itself when
-    an upgrade fails and rolls back.
+    `target` is the upgrade's target release, and defaults to that of the newest upgrade. Only nodes that are up on
+    entry are awaited.
+
+    Yields a callback that does the waiting, to pass as `more` for a rollback job. If an upgrade fails and rolls back,
+    this context manager waits before it re-raises the error.
     """
     before = upgrade_status(client)
 

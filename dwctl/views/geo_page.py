@@ -16,7 +16,7 @@ _FIGURES = tuple(Column(name=name, is_number=True) for name in ("lag", "operatio
 
 
 def links(found: geo_pb2.GeoStatusReply) -> Table:
-    """Returns a row for each region that this one sends to."""
+    """Builds a table with a row for each region that the local region replicates to."""
     rows = (
         (f"{found.region} -> {link.region}", link.state, *_format_lag(link.lag), link.why or "-")
         for link in found.links
@@ -39,7 +39,7 @@ def backlogs(found: geo_pb2.GeoLagReply) -> Table:
 
 
 def changes(title: str, found: Iterable[geo_pb2.GeoChange]) -> Table:
-    """Returns a row for each version and the region that is to have it."""
+    """Builds a table of replicated changes, with a row for each object version and destination region."""
     details = (Column(name="version", rank=2), Column(name="kind", rank=1), Column(name="age", is_number=True, rank=3))
     rows = (
         (
@@ -77,7 +77,7 @@ def comparison_state(one: geo_pb2.BucketComparison) -> str:
 
 
 def limits(found: geo_pb2.BandwidthReply) -> Table:
-    """Returns a row for each destination."""
+    """Builds a table of the bandwidth limit for each destination region."""
     rows = (
         (
             limit.region,

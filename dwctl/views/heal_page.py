@@ -41,7 +41,7 @@ def title(found: heal_pb2.HealStatusReply) -> str:
 
 
 def lines(found: heal_pb2.HealStatusReply, now_ms: int) -> Iterator[str]:
-    """Yields the other facts about the whole cluster."""
+    """Yields the lines below the title: blocks one failure from unreadable, repair totals and delayed work."""
     if not found.HasField("exposed"):
         yield f"exposed: unknown (objective: {found.objective_minutes} min)"
     elif found.exposed:

@@ -1,4 +1,7 @@
-"""Shows job progress as a bar on a terminal, or as a line per change in a pipe. Scripts get none."""
+"""Shows job progress as a bar on a terminal, or as a line per change in a pipe.
+
+Machine-readable output formats show no progress.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +47,7 @@ def display(sink: Output) -> Iterator[Show]:
 
 
 class Lines:
-    """Prints a line when the step or the state changes, another wait begins, or another tenth is done."""
+    """Prints a progress line when a job's step, state or blocker changes, and after each 10 % of its work."""
 
     def __init__(self, sink: Output) -> None:
         self._sink = sink

@@ -37,7 +37,11 @@ def head(view: layout_pb2.LayoutView) -> Iterator[str]:
 
 
 def devices(view: layout_pb2.LayoutView, *, tree: bool) -> Table:
-    """Returns a row for each device, as a tree with totals of zones, racks and nodes if that adds information."""
+    """Builds a table with a row for each device.
+
+    With `tree`, the devices are nested under total rows for zones, racks and nodes. Levels that add no information are
+    omitted.
+    """
     columns = (
         *((Column(name="where"),) if tree else ("zone", "rack", "node")),
         Column(name="device", is_id=True),

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 WHOLE_GROUPS_MAX = 6
 """More groups than this are listed a row each."""
 TROUBLED_MAX = 8
-"""The limit on the blocks shown below that table."""
+"""The most problems, and the most groups in detail, that are shown with the summary table of groups."""
 HASH_CHARS = 10
 BAR_CELLS = 20
 FINE = frozenset({"leader", "replicate", "follower"})
@@ -97,7 +97,7 @@ def tables(found: consensus_pb2.RaftStatusReply) -> list[Table]:
         _build_member_table(found.groups, names, with_group=True),
         _build_node_table(found),
     ]
-    rows = [row for group in found.groups for row in _transfer_rows(group, names)]
+    rows = [row for group in found.groups for row in _build_transfer_rows(group, names)]
     if rows:
         sections.append(table("snapshots", ("group", "from", "to", "done", "total", "reused"), rows))
     return sections
@@ -292,12 +292,12 @@ def _build_member_table(
     rows = []
     for group in groups:
         for m in _sort_members(group.members, names):
-            row = _member_row(m, names)
+            row = _format_member_row(m, names)
             rows.append((str(group.group), *row) if with_group else row)
     return table("members", columns, rows)
 
 
-def _member_row(m: consensus_pb2.RaftMember, names: Mapping[str, str]) -> tuple[str, ...]:
+def _format_member_row(m: consensus_pb2.RaftMember, names: Mapping[str, str]) -> tuple[str, ...]:
     has_report = m.HasField("own")
     own = m.own
     role = f"{m.role}, outgoing" if m.outgoing else f"{m.role}, relayed" if m.relayed else m.role
@@ -340,7 +340,7 @@ def transfers(group: consensus_pb2.RaftGroup) -> Iterator[tuple[str, consensus_p
             yield member.node, member.snapshot
 
 
-def _transfer_rows(group: consensus_pb2.RaftGroup, names: Mapping[str, str]) -> Iterator[tuple[str, ...]]:
+def _build_transfer_rows(group: consensus_pb2.RaftGroup, names: Mapping[str, str]) -> Iterator[tuple[str, ...]]:
     for node, moving in transfers(group):
         source = names.get(moving.source, moving.source) or "-"
         sizes = (str(moving.bytes_done), str(moving.bytes_total), str(moving.bytes_reused))

@@ -32,7 +32,7 @@ def head(found: admin_pb2.ClusterStatusReply) -> list[str]:
 
 
 def alerts_line(found: admin_pb2.ClusterStatusReply) -> str:
-    """Counts the alerts. It is empty while there are none, and nothing is undelivered."""
+    """Formats the alert counts. Returns an empty string if there are no alerts and no undelivered notifications."""
     alerts, headings = found.alerts, ("critical", "warning", "info", "acknowledged", "muted")
     counts = ", ".join(f"{count:,} {heading}" for heading in headings if (count := getattr(alerts, heading)))
     parts = [f"{counts} (dwctl alert list)"] if counts else []
@@ -86,7 +86,7 @@ def blocks_line(found: admin_pb2.ClusterStatusReply) -> str:
 
 
 def render_protection(status: admin_pb2.ClusterStatusReply) -> str:
-    """Renders what the weakest stored block survives. It is empty if that is unknown."""
+    """Describes how many failures the least protected block survives. Returns an empty string if unknown."""
     stored, parts = status.redundancy.stored, []
     if stored.device_failures_tolerated < 0:
         parts.append("some are unreadable")
@@ -106,7 +106,7 @@ def render_protection(status: admin_pb2.ClusterStatusReply) -> str:
 
 
 def render_capacity(status: admin_pb2.ClusterStatusReply) -> str:
-    """Renders the space for objects after redundancy. It is empty if that is unknown."""
+    """Describes the usable capacity after redundancy overhead. Returns an empty string if it is unknown."""
     if not status.HasField("usable_capacity"):
         return ""
     capacity = status.usable_capacity
@@ -164,7 +164,11 @@ def tables(found: admin_pb2.ClusterStatusReply) -> tuple[Table, Table, Table]:
 
 
 def render_status_page(found: admin_pb2.ClusterStatusReply, *, width: int, height: int | None = None) -> Group:
-    """Returns the page. A live view cannot scroll, so tables beyond `height` shrink to one line each, last first."""
+    """Renders the cluster status page.
+
+    A live view cannot scroll. If the page exceeds `height`, the device table and then the group table shrink to one
+    summary line each.
+    """
     from rich.console import Group
     from rich.text import Text
 
