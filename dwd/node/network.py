@@ -142,7 +142,7 @@ class Network:
         await require_compatible_peers(self.channels, peers, marker.version)
 
     def learn_addresses(self, node_context: NodeContext, addresses: Mapping[NodeId, str]) -> None:
-        """Learns node addresses from a peer that sends a replica here.
+        """Stores the node addresses supplied by a peer that is sending a replica to this node.
 
         The control group may come from a node that joined after this one, whose address is otherwise unknown.
         """

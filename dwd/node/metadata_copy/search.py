@@ -32,7 +32,10 @@ T = TypeVar("T")
 
 
 def ask_devices(devices: Iterable[Path], read: Callable[[Path], T], seconds: float) -> tuple[dict[Path, T], list[str]]:
-    """Reads from all devices at once. Returns the results, and why the other devices have none."""
+    """Calls `read` on all devices in parallel, and waits up to `seconds`.
+
+    Returns the results by device, and an error message for each device that failed or timed out.
+    """
     calls = {device: start_call(partial(read, device)) for device in devices}
     wait(calls.values(), timeout=seconds)
     results, faults = {}, []
@@ -47,7 +50,7 @@ def ask_devices(devices: Iterable[Path], read: Callable[[Path], T], seconds: flo
 
 
 def find_manifests(settings: Settings, files: Files, seconds: float) -> tuple[dict[Path, Manifest], list[str]]:
-    """Returns the manifests by device, and the faults of those that cannot be read."""
+    """Returns the manifests by device, and an error message for each manifest that cannot be read."""
     results, faults = ask_devices((device.path for device in settings.devices), partial(read_manifest, files), seconds)
     return {device: manifest for device, manifest in results.items() if manifest is not None}, faults
 
@@ -58,7 +61,11 @@ def lacks_newer_nodes(manifest: Manifest, files: Files, paths: Paths) -> bool:
 
 
 def require_nothing_to_restore(settings: Settings, files: Files) -> None:
-    """Raises SafetyRefused if identity_dir or data_dir is empty, and a device has a copy of it. Changes nothing."""
+    """Checks that no metadata must be restored before the node starts. Changes nothing.
+
+    Raises SafetyRefused if a restore was interrupted, or if identity_dir or data_dir is empty while a device has a copy
+    of that directory.
+    """
     paths = paths_of(settings)
     if files.exists(paths.data / RESTORING):
         message = f"the restore of {paths.data} was interrupted"

@@ -1,4 +1,4 @@
-"""Reads what is copied: the positions of the groups that no other node has, and the pages of their databases.
+"""Reads the data for the metadata copy: the log positions and database pages of unreplicated Raft groups.
 
 A snapshot needs no space in data_dir. After a full checkpoint, a read transaction keeps SQLite from changing the
 database file, so the file itself is read while writes go to the WAL.
@@ -37,7 +37,10 @@ REPLICATING_NODES_MIN = 3
 
 @frozen
 class Cut:
-    """The node's state at one instant, which a copy catches up to. `Manifest` describes the common fields."""
+    """The node's metadata state at one instant. Each device's copy is updated until it matches this state.
+
+    `Manifest` documents the fields that the two classes share.
+    """
 
     monotonic: float
     unix_ms: int
@@ -74,7 +77,7 @@ class PinnedDatabase:
 
 
 class CopySource:
-    """The groups of this node, whose databases are below `root`."""
+    """Gives read access to this node's Raft groups for copying. Their databases are below `root`."""
 
     def __init__(self, *, host: Host, log: LogStore, files: Files, root: Path, vfs: str, cluster: ClusterId) -> None:
         self.host, self.log = host, log
@@ -86,7 +89,7 @@ class CopySource:
         self._pinning = asyncio.Lock()  # one snapshot's read transaction would block the checkpoint of the next
 
     def find_unreplicated(self, nodes: int) -> dict[GroupId, GroupStatus]:
-        """Returns the groups whose only voter with data is here. A group that has failed keeps its copy."""
+        """Returns the groups whose only voter with data is on this node. A group that has failed keeps its copy."""
         groups = {}
         for status in map(self.host.status, self.host.groups()):
             was_copied = status.group in self.copied
@@ -132,7 +135,10 @@ class CopySource:
             self._descriptors.popitem()[1].close()
 
     def _begin_read(self, group: GroupId, machine: StateMachine) -> tuple[apsw.Connection, PinnedDatabase]:
-        """Runs on the group's work queue, so nothing is written between the checkpoint and the read."""
+        """Checkpoints the group's database and opens a read transaction, which keeps the file from changing.
+
+        Runs on the group's work queue, so nothing is written between the checkpoint and the read.
+        """
         path = self._find_database(group)
         if path not in self._descriptors:
             self._descriptors[path] = self._files.open(path, writable=False)

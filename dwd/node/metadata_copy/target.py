@@ -36,7 +36,7 @@ _log = structlog.get_logger("dwd.node")
 
 
 class Scope(Enum):
-    """What a device can protect, given the file systems that it shares."""
+    """What is worth copying to a device. A copy cannot protect a directory that is on the same file system."""
 
     NOTHING = "nothing"
     IDENTITY = "identity"
@@ -45,7 +45,7 @@ class Scope(Enum):
 
 @dataclass(slots=True)
 class _Activity:
-    """A task that runs once at a time, and pauses after a failure."""
+    """The state of a recurring background task. Runs never overlap, and a failure delays the next run."""
 
     pause_seconds_max: float
     task: asyncio.Task[None] | None = None
@@ -89,7 +89,10 @@ class CopyTarget:
         """Whether the device has a copy, or is getting one."""
         self.has_copy = False
         self.logged_at = self.committed_at = -math.inf
-        """The monotonic times of the newest cut whose entries are written, and of the newest that can be restored."""
+        """The monotonic times of two captured states (`Cut`).
+
+        `logged_at` is the newest state whose log entries are written. `committed_at` is the newest restorable state.
+        """
         self.wants_cut = False
         """Whether a task has ended, so that the next step need not wait for the next tick."""
         self._calls = DiskCalls()
@@ -110,8 +113,8 @@ class CopyTarget:
         return isinstance(self.error, NoSpace) and (not self.is_following or self.logged_at > self.committed_at)
 
     def load(self) -> None:
-        """Starts to read the device's manifest, unless that is done."""
-        if self._writer is None and self._is_quiet():
+        """Starts to read the device's manifest, unless the manifest is already loaded."""
+        if self._writer is None and self._is_idle():
             self._start(self._update, self._load())
 
     def start_catch_up(self, cut: Cut, sizes: Mapping[GroupId, int]) -> None:
@@ -128,7 +131,7 @@ class CopyTarget:
     def discard(self) -> None:
         """Starts to remove the copy. Call it until the target is no longer active."""
         self._cancel_snapshot()
-        if self._writer is not None and self._is_quiet():
+        if self._writer is not None and self._is_idle():
             self._start(self._update, self._clear())
 
     def detach(self) -> None:
@@ -138,7 +141,7 @@ class CopyTarget:
         if self._update.task is not None:
             self._update.task.cancel()
 
-    def _is_quiet(self) -> bool:
+    def _is_idle(self) -> bool:
         is_ready = self._update.is_ready(self._context.clock.monotonic())
         return is_ready and not self._snapshot.is_running() and self._calls.is_idle()
 

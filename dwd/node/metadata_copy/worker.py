@@ -38,7 +38,7 @@ UNNEEDED_TICK_SECONDS = 3.0
 FILES_SECONDS = 3.0
 SIZES_SECONDS = 30.0
 LATE_DEVICES_SECONDS = 30.0
-"""How long after startup a second copy is not begun, because a device that is still opening may have it."""
+"""How long after startup to delay creating a second copy. A device that is still opening may already have one."""
 STOP_SECONDS = 2.0
 DELETES_HELD_SECONDS_MAX = 3600.0
 _LEAVING = frozenset({DeviceState.DRAINING, DeviceState.RETIRED, DeviceState.LOST})
@@ -92,7 +92,9 @@ class MetadataCopy:
 
     @property
     def quiet_seconds(self) -> float:
-        """How long the worker may sleep. It is 0 while a copy is in use, because that is checked every second."""
+        """How long the worker may sleep. The value is 0 while a copy is in use, because copies are checked every
+        second.
+        """
         is_unneeded = all(target.scope is not None and not target.is_active for target in self._known.values())
         return UNTIL_CHANGE if is_unneeded and self.idle_seconds == UNNEEDED_TICK_SECONDS else 0.0
 
@@ -103,10 +105,12 @@ class MetadataCopy:
     async def flush(self, seconds: float = LOSS_SECONDS_MAX) -> None:
         """Waits up to `seconds` until every working copy has the applied entries. Call it before compacting the log."""
         now = self._clock.monotonic()
-        await self._wait(lambda: all(target.logged_at >= now for target in self._list_following()), now, seconds)
+        await self._wait(lambda: all(target.logged_at >= now for target in self._list_working_targets()), now, seconds)
 
     async def wait_until_deletable(self, age_seconds: float) -> None:
-        """Waits until a restore would not need fragments that the metadata gave up `age_seconds` ago. Raises Busy.
+        """Waits until fragments that became unreferenced `age_seconds` ago are safe to delete.
+
+        They are safe once a restore from the copy would not need them. Raises Busy if the copy lags too far.
 
         Deletes go ahead if the copy lacks space or has long been failing, because otherwise the disks would fill.
         """
@@ -135,16 +139,16 @@ class MetadataCopy:
         finally:
             del self._waiters[reached]
 
-    def _list_following(self) -> list[CopyTarget]:
+    def _list_working_targets(self) -> list[CopyTarget]:
         return [target for target in self._targets if target.is_following and target.scope is Scope.EVERYTHING]
 
-    def _note_progress(self, key: tuple[DeviceId, Path]) -> None:
+    def _handle_task_end(self, key: tuple[DeviceId, Path]) -> None:
         target = self._known[key]
         if target.wants_cut or (self._waiters and target.logged_at < self._wanted_at):
             target.wants_cut = False
             self._advance()
         else:
-            self._report()
+            self._publish_status()
 
     def _advance(self) -> None:
         if self._is_closed:
@@ -153,17 +157,17 @@ class MetadataCopy:
         topology = self._view.topology_or_none()
         if all(target.scope is Scope.NOTHING and not target.is_active for target in self._known.values()):
             self.idle_seconds = UNNEEDED_TICK_SECONDS
-        elif topology is not None and (cut := self._take_cut(topology)) is not None:
+        elif topology is not None and (cut := self._capture_state(topology)) is not None:
             self.idle_seconds = UNNEEDED_TICK_SECONDS if cut.superseded else TICK_SECONDS
-            self._distribute(cut)
-        self._report()
+            self._update_copies(cut)
+        self._publish_status()
 
     def _update_targets(self) -> None:
         before, self._targets = self._targets, []
         for device in self._devices():
             key = device.id, device.path
             if key not in self._known:
-                notify = partial(self._note_progress, key)
+                notify = partial(self._handle_task_end, key)
                 self._known[key] = CopyTarget(
                     self._context, self._source, self._tasks, device=device, on_progress=notify
                 )
@@ -177,8 +181,11 @@ class MetadataCopy:
         for target in set(before).difference(self._targets):
             target.detach()
 
-    def _take_cut(self, topology: Topology) -> Cut | None:
-        """Reads all positions without yielding to the event loop. Returns None while the node is still starting."""
+    def _capture_state(self, topology: Topology) -> Cut | None:
+        """Captures every copied group's log position without yielding to the event loop.
+
+        Returns None while the node is still starting.
+        """
         host, now = self._source.host, self._clock.monotonic()
         if not host.serves(CONTROL_GROUP):
             return None
@@ -206,13 +213,13 @@ class MetadataCopy:
             reshardings=topology.shard_map.reshardings,
         )
 
-    def _distribute(self, cut: Cut) -> None:
+    def _update_copies(self, cut: Cut) -> None:
         if cut.superseded:  # every device is told, because one with an old copy may not be writable
             if any(target.is_active for target in self._known.values()):
                 for target in self._targets:
                     target.start_catch_up(cut, {})
             return
-        keepers = self._choose_keepers(cut)
+        keepers = self._choose_copy_targets(cut)
         for target in self._targets:
             if target.scope is Scope.IDENTITY:
                 target.start_catch_up(replace(cut, groups={}), {})
@@ -222,8 +229,8 @@ class MetadataCopy:
             elif target.is_active:
                 target.discard()
 
-    def _choose_keepers(self, cut: Cut) -> list[CopyTarget]:
-        """Returns the devices that should have a copy. None loses its copy before enough others are up to date."""
+    def _choose_copy_targets(self, cut: Cut) -> list[CopyTarget]:
+        """Returns the devices that should have a copy. No device loses its copy before enough others are up to date."""
         candidates = [target for target in self._targets if target.device in cut.devices and target.error is None]
         healthy = [target for target in candidates if target.is_active]
         current = [target for target in healthy if cut.monotonic - target.committed_at <= LOSS_SECONDS_MAX]
@@ -242,7 +249,10 @@ class MetadataCopy:
         return keepers
 
     def _refresh_files(self, control_index: int, groups: Sequence[GroupId]) -> None:
-        """Rereads the node's files now and then, and when the control group changes, as keys and certificates do."""
+        """Starts to reread the node's files if a periodic read is due or the control group has changed.
+
+        Keys and certificates change together with the control group.
+        """
         now = self._clock.monotonic()
         is_due = now - self._files_read_at >= (FILES_SECONDS if groups else SIZES_SECONDS)
         if (is_due or (groups and control_index != self._files_index)) and self._local_calls.is_idle():
@@ -261,7 +271,7 @@ class MetadataCopy:
                 await run(self._source.release_removed)
                 self._sizes = await run(lambda: {group: self._source.measure(group) for group in groups})
 
-    def _report(self) -> None:
+    def _publish_status(self) -> None:
         targets = [target for target in self._targets if target.scope is Scope.EVERYTHING]
         if self.status.complete_at is not None:
             self.status.complete_at = max([self.status.complete_at, *(target.committed_at for target in targets)])
@@ -276,7 +286,7 @@ class MetadataCopy:
 async def open_copy(
     context: NodeContext, storage: Storage, metadata: Metadata, router: FragmentRouter
 ) -> AsyncIterator[MetadataCopy]:
-    """Opens the worker for a daemon, whose deletes of fragments then wait for the copy."""
+    """Opens a daemon's metadata copy worker, and makes fragment deletions wait until the copy has caught up."""
     view, devices = metadata.client.view, storage.devices.open_devices
     async with MetadataCopy.open(context, metadata.host, storage.log, view, devices) as worker:
         router.before_delete = worker.wait_until_deletable

@@ -45,7 +45,10 @@ SNAPSHOT_AGE_MS_MAX = 7 * DAY_SECONDS * 1000
 
 
 class CopyWriter:
-    """Continues the `stored` manifest. One `advance` and one `take_snapshot` may run at the same time."""
+    """Updates one device's copy, starting from its `stored` manifest.
+
+    One `advance` and one `take_snapshot` may run at the same time.
+    """
 
     def __init__(self, context: ProcessContext, source: CopySource, send: Send, stored: Manifest | None) -> None:
         self._context, self._source, self._send = context, source, send
@@ -71,7 +74,7 @@ class CopyWriter:
         return not self._finished and self._content == cut.content
 
     async def advance(self, cut: Cut) -> bool:
-        """Copies the entries up to the cut, and returns whether it can now be restored. Raises DwError."""
+        """Copies the log entries up to `cut`, and returns whether that state can now be restored. Raises DwError."""
         async with self._writing:
             records: list[Record] = []
             for status in cut.groups.values():
@@ -83,7 +86,7 @@ class CopyWriter:
             is_complete = all(is_restorable(self._groups, group) for group in cut.groups)
             if is_complete:
                 await self._commit(cut)
-            await self._sweep()
+            await self._delete_unused_segments()
             return is_complete
 
     def choose_snapshot(self, cut: Cut, sizes: Mapping[GroupId, int]) -> GroupId | None:
@@ -149,7 +152,7 @@ class CopyWriter:
                 if sum(len(content) for _, content in records) >= ENTRIES_BYTES:
                     await self._append(records)
         except NotFound:  # the log was compacted while this device was away
-            copy = _begin_at(status, status.applied)
+            copy = _make_empty_copy(status, status.applied)
         self._groups[group] = copy
 
     async def _is_prefix(self, copy: GroupCopy, status: GroupStatus) -> bool:
@@ -166,15 +169,19 @@ class CopyWriter:
         return True
 
     async def _begin_group(self, status: GroupStatus, cut: Cut) -> GroupCopy:
-        """Derives a new shard from its parents if its whole log is there, so the copy need not wait for a snapshot."""
+        """Creates the record for a group that the copy does not have yet.
+
+        A new shard whose whole log is still available is recorded as derived from its parent shards. The copy then need
+        not wait for a snapshot of the new shard.
+        """
         origin = next((resharding for resharding in cut.reshardings if resharding.has_child(status.group)), None)
         if origin is None or not all(parent in cut.groups for parent in origin.parents):
-            return _begin_at(status, status.applied)
+            return _make_empty_copy(status, status.applied)
         if status.last_term != FIRST_TERM:  # a sole voter writes one NOOP per process, before all other entries
             entry = await self._read_entry(status.group, status.first)
             if entry.kind is not EntryKind.NOOP or self._source.existed_at_start(status.group):
-                return _begin_at(status, status.applied)
-        copy = _begin_at(status, status.first - 1)
+                return _make_empty_copy(status, status.applied)
+        copy = _make_empty_copy(status, status.first - 1)
         return replace(copy, origin=Origin(parents=origin.parents, resharding=to_json(origin)))
 
     async def _read_entry(self, group: GroupId, index: int) -> Entry:
@@ -240,7 +247,7 @@ class CopyWriter:
         self.stored, self._content = manifest, cut.content
         self._committed = {segment.number for segment in manifest.segments}
 
-    async def _sweep(self) -> None:
+    async def _delete_unused_segments(self) -> None:
         snapshots = [copy.snapshot for copy in self._groups.values()] + [pair[0] for pair in self._finished.values()]
         keep = {*self._committed, *self._log, *(snapshot.segment.number for snapshot in snapshots if snapshot)}
         await self._send(Sweep(frozenset({*keep, self._partial})))
@@ -249,5 +256,5 @@ class CopyWriter:
         return Segment(number=next(self._numbers), journal=self._context.rng.token_bytes(JOURNAL_ID_BYTES))
 
 
-def _begin_at(status: GroupStatus, index: int) -> GroupCopy:
+def _make_empty_copy(status: GroupStatus, index: int) -> GroupCopy:
     return GroupCopy(group=status.group, replica=status.replica, start=index, index=index)

@@ -49,7 +49,11 @@ _log = structlog.get_logger("dwd.node")
 
 
 class Verb(IntEnum):
-    """The daemon calls PULSE, DRAIN and PINS. Gateway workers call the others, except METHOD (`methods.py`)."""
+    """The type of a call between processes.
+
+    The daemon calls PULSE, DRAIN and PINS. METHOD is for generic method calls (`methods.py`). Gateway workers make all
+    other calls.
+    """
 
     PULSE = auto()
     DRAIN = auto()
@@ -91,7 +95,7 @@ Handlers: TypeAlias = Mapping[Verb, Callable[[IpcCall], Awaitable[bytes]]]
 
 
 class IpcClient:
-    """The calling end. The task `over` ends when the other process is gone."""
+    """Sends calls to another process. The task in the attribute `over` ends when that process is gone."""
 
     def __init__(self, carrier: SocketCarrier, clock: Clock, tasks: Tasks) -> None:
         self._clock = clock
@@ -109,7 +113,10 @@ class IpcClient:
     async def call(
         self, verb: Verb, subject: int = 0, payload: Buffer = b"", *, deadline: float | None = None
     ) -> bytes:
-        """Returns the answer. Raises what the handler raises, Busy, Unavailable, OutcomeUnknown."""
+        """Sends a call to the other process and returns the response.
+
+        Raises the handler's error, Busy, Unavailable or OutcomeUnknown.
+        """
         now = self._clock.monotonic()
         seconds = CALL_SECONDS if deadline is None else deadline - now
         with tracing.span("gateway.call_daemon") if verb in _SPAN_NAMES else nullcontext() as span:
@@ -128,7 +135,7 @@ class IpcClient:
 async def answer_calls(carrier: SocketCarrier, handlers: Handlers, clock: Clock, tasks: Tasks) -> None:
     """Serves an `IpcClient` until its process exits. Handlers start in the order of their calls."""
 
-    async def answer(request: memoryview) -> Pieces:
+    async def run_handler(request: memoryview) -> Pieces:
         verb, subject, seconds, traced = _HEAD.unpack_from(request)
         ipc_call = IpcCall(subject, bytes(request[_HEAD.size :]), clock.monotonic() + seconds)
         if not traced:
@@ -144,7 +151,7 @@ async def answer_calls(carrier: SocketCarrier, handlers: Handlers, clock: Clock,
 
     def handle(calls: Sequence[Call[memoryview]], stream: ServerStream[memoryview, Pieces, Buffer]) -> None:
         for call in calls:
-            stream.respond_in_task(call, partial(answer, call.request))
+            stream.respond_in_task(call, partial(run_handler, call.request))
 
     limits = ServerLimits(requests_max=CALLS_MAX, window_bytes=WINDOW_BYTES)
     try:
@@ -170,12 +177,14 @@ class _Rules:
         return size_of(answer)
 
     def refusal(self, request: memoryview, error: Exception) -> Pieces:
+        """Encodes an error response. A bug is logged and reported as an internal error."""
         if isinstance(error, InvariantViolation) or not isinstance(error, DwError):
             log_defect(Verb(request[0]).name, error)
             error = (OutcomeUnknown if request[0] == Verb.PROPOSE else DwError)("gateway.failed", "internal error")
         return _FAILED, wire.encode(error)
 
     def too_many(self) -> DwError:
+        """Returns the error for a call that exceeds the limit on pending requests."""
         return Busy(
             "gateway.daemon_busy", "too many requests are waiting for this node's daemon", hint="retry the request"
         )

@@ -76,9 +76,11 @@ async def socket_pair(stack: AsyncExitStack) -> tuple[SocketCarrier, socket.sock
 
 
 def spawn(stack: AsyncExitStack, module: Sequence[str], build: str, *descriptors: int) -> subprocess.Popen[bytes]:
-    """Runs `python -m MODULE BUILD DESCRIPTOR` with the first descriptor, and kills it when the stack unwinds.
+    """Starts `python -m MODULE BUILD DESCRIPTOR`, where DESCRIPTOR is the first of `descriptors`.
 
-    It has to run on the main thread, because the kernel kills the process when the thread that started it ends.
+    The process is killed when `stack` unwinds.
+
+    Call this on the main thread, because the kernel kills the process when the thread that started it ends.
     """
     process = subprocess.Popen(  # noqa: S603 - this interpreter, and no argument comes from outside
         [sys.executable, "-P", "-m", *module, build, str(descriptors[0])],
