@@ -81,7 +81,7 @@ class NodeRegions:
     """The node's cross-region components. They register handlers, so they are built before the listener starts."""
 
     forwarding: Forwarding
-    """Made by `open`."""
+    """Forwards requests to other regions. `open` sets this attribute."""
     listen: Callable[[], Awaitable[None]]
     """Starts the listener for other regions, if one is configured. Raises Unavailable if the port is taken."""
     _address = ""
@@ -140,7 +140,7 @@ class NodeRegions:
             sender=sender,
             strong=switch,
             leaving=DropCopiesKind(meta=meta, links=current, clock=clock),
-            warnings=self._warnings,
+            warnings=self._list_warnings,
         )
         self._build_internal_parts(objects, links, ring, purged, current)
 
@@ -223,8 +223,11 @@ class NodeRegions:
             self._address = str(replace(address, port=port))
 
     def start(self, jobs: JobStore | None = None) -> None:
-        """Starts the workers once this cluster is in a federation. Without `jobs`, no copies are dropped."""
-        self._run_once_when(lambda _: True, self._begin)
+        """Starts the workers once this cluster is in a federation.
+
+        Without `jobs`, the worker that deletes this region's copies of buckets it has left is not started.
+        """
+        self._run_once_when(lambda _: True, self._start_workers)
         if jobs is not None:
             objects = self.context.objects
             left = LeftBuckets(meta=objects.meta, kind=self.context.leaving, jobs=jobs, clock=objects.clock)
@@ -234,13 +237,19 @@ class NodeRegions:
         )
 
     async def await_first_check(self) -> None:
-        """Waits until this node has asked any other regions whether its disks were rolled back. Raises Unavailable."""
+        """Waits for the startup check, which asks other regions whether this region's disks were rolled back.
+
+        Returns at once outside a federation. Raises Unavailable.
+        """
         if self._view.federation() is not None:
             clock = self.context.objects.clock
             await self.context.objects.regions.await_first_check(clock, deadline=clock.monotonic() + 2 * ASK_SECONDS)
 
     def why_not_ready(self) -> str:
-        """Returns a reason until a check with the reachable regions shows that this one's disks are not outdated."""
+        """Returns why the node is not ready, or an empty string.
+
+        The node is ready only after a check with the reachable regions shows that this region's disks are not outdated.
+        """
         if self._view.topology_or_none() is None or (federation := self._view.federation()) is None:
             return ""
         try:
@@ -250,12 +259,12 @@ class NodeRegions:
         return "" if self._first_check.is_set() else STARTING
 
     def why_diverted(self, federation: Federation) -> str:
-        """Returns why load balancers should send clients to another region, if they should."""
+        """Returns why load balancers should send clients to another region, or an empty string."""
         if get_isolation_policy(self._view, federation) is WhenCutOff.SERVE:
             return ""
         return self._isolation.why_diverted(federation) or self._watermarks.why_unconfirmed()
 
-    def _warnings(self) -> Iterator[str]:
+    def _list_warnings(self) -> Iterator[str]:
         if why := self._watermarks.why_unconfirmed():
             yield why
         yield from self._reconciler.unused.warnings()
@@ -273,7 +282,7 @@ class NodeRegions:
         unwatch = self._view.watch(check, frozenset({Part.REGIONS}))
         check()
 
-    def _begin(self) -> None:
+    def _start_workers(self) -> None:
         context, view = self.context, self._view
         _ = self._tasks.spawn(self._watermarks.check_at_start(self._first_check), name=RollbackWatch.name)
         for worker in (
@@ -314,7 +323,10 @@ def serve_strong(
     watermarks: Watermarks,
     rng: Rng,
 ) -> tuple[Switch, StrongReconciler, VoteRecovery]:
-    """Starts to serve strong buckets to clients and other regions. Returns the operators' switch and two workers."""
+    """Starts to serve strongly consistent buckets to clients and other regions.
+
+    Returns the `Switch`, with which operators change a bucket's consistency, and two workers for the caller to start.
+    """
     meta = objects.meta
     quorums = QuorumClient(meta=meta, links=links, clock=objects.clock)
     recovery = VoteRecovery(meta=meta, quorums=quorums, clock=objects.clock)

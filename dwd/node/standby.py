@@ -1,4 +1,4 @@
-"""Holds a new daemon, with its code and settings loaded, until the previous one has stopped.
+"""Makes a new daemon wait, with its code and settings loaded, until the previous daemon has stopped.
 
 Standard input is a socket to the supervisor. The daemon sends one byte, and goes on when it gets one back.
 Supervisors of earlier releases rely on that, and on the option `dwd run --standby`.
@@ -30,7 +30,7 @@ def stand_by() -> None:
 
 
 def _run_first_series(config: Path | None) -> int:
-    """Does what `dwd run --standby` does in later releases."""
+    """Runs the daemon of release 1.0 in standby mode, as `dwd run --standby` does in later releases."""
     with speed_up_imports():
         from dwd.config.load import load  # type: ignore[import-not-found]  # the path in 1.0, which runs this
         from dwd.node.main import run_daemon

@@ -23,7 +23,7 @@ LEADER_SILENCE_SECONDS = 3.0
 
 
 class SteadyState:
-    """Detects the steady state. It also announces every election in a checked group as a change."""
+    """Detects the steady state. Also calls `changes.notify` at every election in a group that it has checked."""
 
     def __init__(self, host: HostView, view: ControlView, directories: Sequence[DeviceDir]) -> None:
         self._host, self._view, self._directories = host, view, directories

@@ -40,15 +40,18 @@ def failover_context(
 def survival_context(
     node_context: NodeContext, metadata: Metadata, failover: LocalContext, jobs: JobStore
 ) -> SurvivalContext:
-    """Builds the survival context, and makes this node's replicas yield in elections while it is failed over."""
+    """Builds the components for fault tolerance and maintenance.
+
+    Also makes this node's replicas avoid leadership while the node is failed over.
+    """
     meta, clock = metadata.client, node_context.clock
     state = ListenerState(node_context.identity.node_id, meta.view.topology_or_none)
 
-    def follow() -> None:
+    def update_leadership_preference() -> None:
         metadata.host.avoid_leadership(wanted=state.admission() is not Admission.OPEN)
 
-    meta.view.watch(follow)
-    follow()
+    meta.view.watch(update_leadership_preference)
+    update_leadership_preference()
     return SurvivalContext(
         assessor=failover.assessor,
         failovers=failover.history,

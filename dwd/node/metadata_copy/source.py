@@ -155,7 +155,7 @@ class CopySource:
         return connection, PinnedDatabase(file=self._descriptors[path], size=size, position=position)
 
     def _check(self, connection: apsw.Connection, group: GroupId) -> None:
-        """Keeps a database that a failing disk has corrupted from replacing a good snapshot."""
+        """Checks the database, so that a file corrupted by a failing disk does not replace a good snapshot."""
         with database.translate_db_errors("checking the database"):
             database.check_identity(connection, cluster=self._cluster, group=group, versions=KNOWN)
 

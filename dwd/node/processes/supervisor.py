@@ -32,7 +32,7 @@ START_SECONDS = 120
 SILENT_SECONDS = 3
 """After this long without a reply, the daemon accepts the worker's new connections."""
 SILENT_AT_STOP_SECONDS = 10
-"""A stopping daemon waits at most this long for a hung worker, or its supervisor would kill it."""
+"""How long a stopping daemon waits for a hung worker. A longer wait would get the daemon itself killed."""
 BACKOFF_SECONDS_MIN = 0.25
 BACKOFF_SECONDS_MAX = 60.0
 """The back-off is reset once a worker has run this long."""
@@ -65,7 +65,7 @@ class ProcessKind:
 
 
 class WorkerProcess:
-    """One worker across its restarts. `changed` is called whenever `state` changes."""
+    """Supervises one worker process across its restarts. `changed` is called whenever `state` changes."""
 
     def __init__(
         self,
@@ -101,11 +101,11 @@ class WorkerProcess:
         """Keeps the worker running until `stop` is called and the process has exited."""
         _supervised.add(self)
         try:
-            await self._keep_running()
+            await self._restart_until_stopped()
         finally:
             _supervised.discard(self)
 
-    async def _keep_running(self) -> None:
+    async def _restart_until_stopped(self) -> None:
         pause = 0.0
         while not self._stopping.is_set():
             began = self._clock.monotonic()
@@ -163,7 +163,7 @@ class WorkerProcess:
     async def _watch(self, child: ChildProcess) -> str:
         while True:
             self._woken.clear()
-            if reason := await self._heartbeat(child):
+            if reason := await self._send_heartbeat(child):
                 if self.state is not GatewayWorkerState.STARTING:
                     self.on_crash(self._number)
                 return reason
@@ -177,7 +177,7 @@ class WorkerProcess:
                 if self._woken.is_set() or not child.is_resting():
                     break
 
-    async def _heartbeat(self, child: ChildProcess) -> str:
+    async def _send_heartbeat(self, child: ChildProcess) -> str:
         """Sends a heartbeat. Returns why it failed, or an empty string."""
         starting = self.state is GatewayWorkerState.STARTING
         timeout_seconds = START_SECONDS if starting else self._limits.worker_silence_seconds

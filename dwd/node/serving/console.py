@@ -28,18 +28,18 @@ def mount_console(rest: RestServer, settings: Settings, context: FeatureContext)
     listen, meta, links = settings.listen.admin, context.meta, Links(context.clock)
     host = settings.advertise.host if listen.is_wildcard else listen.host
 
-    def origin() -> str:
+    def get_console_url() -> str:
         if settings.console.url:
             return settings.console.url
         return f"{'https' if settings.tls.admin_certificate else 'http'}://{Address(host=host, port=rest.port)}"
 
-    def token_listener() -> tuple[str, str] | None:
+    def get_token_endpoint() -> tuple[str, str] | None:
         if (tokens := settings.listen.tokens) is None:
             return None
         address = Address(host=settings.advertise.host, port=tokens.port) if tokens.is_wildcard else tokens
         return str(address), bundle_of(meta.view.topology().authorities()).decode()
 
-    context.components[Links] = links, origin
+    context.components[Links] = links, get_console_url
     public = urlsplit(settings.console.url).hostname or host
     options = ConsoleOptions(
         node=hex_id(context.node),
@@ -58,7 +58,7 @@ def mount_console(rest: RestServer, settings: Settings, context: FeatureContext)
             middleware=context.middleware,
             logoff_seconds=partial(session_seconds_max, context),
             sign_on=SingleSignOn(context),
-            token_listener=token_listener,
+            token_listener=get_token_endpoint,
         )
     )
 

@@ -27,7 +27,7 @@ HEAD_BYTES_MAX = 64 * KIB
 def gateway_options(
     settings: Settings, connections: int, tls: ReloadingTls | None, *, among: int = 1
 ) -> GatewayOptions:
-    """Returns the options of one of `among` processes, which share the node's connections and requests."""
+    """Returns the S3 options for one process. The connection and request limits are split over `among` processes."""
     rate = Rate(per_second=settings.s3.requests_per_second, burst=settings.s3.burst)
     version_2, proxies = settings.s3.signature_v2, settings.s3.trusted_proxies
     return GatewayOptions(

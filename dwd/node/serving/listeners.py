@@ -78,7 +78,7 @@ class Listeners:
             options = gateway_options(settings, node_context.descriptors.s3, s3_tls)
             s3 = _make_s3_server(background, context, options)
             s3.queue.is_overloaded = partial(metadata.client.freshness.is_starved, lag.sustained_seconds)
-            _follow_keyring(node_context, metadata, feature_stack)
+            _start_keyring_sync(node_context, metadata, feature_stack)
             context.middleware.checks.append(partial(require_scope, metadata.client.view))
             await start_features(context, (BUILT_IN, *FEATURES))
             handlers, interceptor = (
@@ -161,7 +161,7 @@ async def _start_s3(
     return int(sockets[0].getsockname()[1])
 
 
-def _follow_keyring(node_context: NodeContext, metadata: Metadata, stack: AsyncExitStack) -> None:
+def _start_keyring_sync(node_context: NodeContext, metadata: Metadata, stack: AsyncExitStack) -> None:
     view, keep_at = metadata.client.view, node_context.paths.keyring
     sync = KeyringSync(identity=node_context.identity, ring=node_context.keyring, keep_at=keep_at, view=view)
     stack.callback(view.watch(sync.refresh))

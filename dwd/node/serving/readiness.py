@@ -32,7 +32,7 @@ AT_ONCE = 32
 ANSWER_SECONDS = 2.0
 AGAIN_SECONDS = 0.05
 LEADERLESS_SECONDS = 5.0
-"""How long to wait for a leaderless group. It must not keep all its nodes from serving the other groups."""
+"""How long to wait for a leaderless group. Such a group must not keep its nodes from serving other groups."""
 OUT_OF_SPACE_SECONDS = 5.0
 """How long the disk must be full before the node is unready. A node needs a moment to release its ballast file."""
 NAMED_MAX = 5
@@ -40,9 +40,9 @@ _WORKING = frozenset({DeviceState.ACTIVE, DeviceState.DRAINING, DeviceState.READ
 
 
 class CatchUpCheck:
-    """Checks only once, at startup, that the replicas have caught up.
+    """Checks that this node's replicas have caught up after startup.
 
-    So a node that lags later under load stays in its load balancer.
+    The check is not repeated, so a node that later lags under load stays in its load balancer.
     """
 
     def __init__(self, host: Host, clock: Clock) -> None:
@@ -57,7 +57,10 @@ class CatchUpCheck:
         return f"this node is catching up in {len(self._behind)} of its groups, including {named}"
 
     async def run(self, is_connected: Callable[[], bool]) -> None:
-        """Returns once no group is behind. A node that is cut off cannot tell which groups have a leader."""
+        """Waits until no local replica is behind.
+
+        First waits for `is_connected`, because a disconnected node cannot tell which groups have a leader.
+        """
         while not is_connected():  # noqa: ASYNC110 - it also changes with time, and no event signals that
             await asyncio.sleep(AGAIN_SECONDS)
         leader_deadline = self._clock.monotonic() + LEADERLESS_SECONDS
@@ -126,14 +129,17 @@ def build_health_checks(node: NodeId, network: Network, metadata: Metadata, back
 
 
 def why_no_devices(topology: Topology | None, node: NodeId) -> str:
-    """Returns a reason unless at least one device of the node can be read."""
+    """Returns a not-ready reason if the node has no readable device, and otherwise an empty string."""
     if topology is not None and any(row.node == node and row.state in _WORKING for row in topology.devices):
         return ""
     return "this node has no device that is known to work; see `dwctl device list`"
 
 
 def why_no_space(host: Host, shortages: DiskShortages, node: NodeId) -> str:
-    """Returns a reason once the metadata disk's reserve is used up, unless no other node would serve clients better."""
+    """Returns a not-ready reason once the metadata disk's reserve is used up, and otherwise an empty string.
+
+    The node stays ready if no other node has space either.
+    """
     reason, seconds = host.get_space_blockage() or ("", 0.0)
     if seconds < OUT_OF_SPACE_SECONDS or not shortages.find_nodes_with_space() - {node}:
         return ""
@@ -141,7 +147,10 @@ def why_no_space(host: Host, shortages: DiskShortages, node: NodeId) -> str:
 
 
 def why_not_placed(layout: Layout, devices: Iterable[DeviceView], node: NodeId) -> str:
-    """Returns a reason while a new node waits for its first layout. Until then, the `auto` profile ignores it."""
+    """Returns a not-ready reason while a new node is missing from the layout, and otherwise an empty string.
+
+    The `auto` profile ignores a node until the layout includes it.
+    """
     if any(device.node == node for device in layout.devices) or not any(
         device.node == node and device.is_placeable for device in devices
     ):

@@ -46,7 +46,7 @@ def rest_server(background: Background, context: FeatureContext, tls: ReloadingT
         context.objects,
         authenticator,
         node_context.clock,
-        _options(node_context, tls),
+        _build_options(node_context, tls),
         middleware=context.middleware,
         meter=context.get(S3Server).meter,
     )
@@ -61,7 +61,7 @@ async def _load_endpoints(context: FeatureContext, health_endpoints: Sequence[En
     return await asyncio.to_thread(assemble, invoker, feature_endpoints, health_endpoints)
 
 
-def _options(node_context: NodeContext, tls: ReloadingTls | None) -> RestOptions:
+def _build_options(node_context: NodeContext, tls: ReloadingTls | None) -> RestOptions:
     settings, connections = node_context.settings, node_context.descriptors.admin
     address: Address = settings.listen.admin
     defaults = RestOptions()

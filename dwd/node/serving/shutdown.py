@@ -33,7 +33,7 @@ class GracefulShutdown:
             self._drain_deadline = self._clock.monotonic() + FAILED_DRAIN_SECONDS
             return
         self._listener_state.stop(Admission.CLOSING)
-        _ = self._tasks.spawn(self._leave_without_quorum(), name="quorum watch")
+        _ = self._tasks.spawn(self._shut_down_on_quorum_loss(), name="quorum watch")
         _ = await asyncio.gather(self._metadata.host.drain_leaderships(), asyncio.sleep(self._times.notice_seconds))
         self._drain_deadline = self._clock.monotonic() + self._times.drain_seconds
 
@@ -41,6 +41,6 @@ class GracefulShutdown:
         """Returns how long requests in progress may still take."""
         return max(0.0, self._drain_deadline - self._clock.monotonic())
 
-    async def _leave_without_quorum(self) -> None:
+    async def _shut_down_on_quorum_loss(self) -> None:
         await wait_for_quorum_loss(self._metadata.client, self._clock)
         self._metadata.begin_shutdown(0.0)

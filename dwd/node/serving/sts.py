@@ -1,4 +1,4 @@
-"""Builds the issuer of sessions. A node loads it, and with it the JOSE library, at the first STS request."""
+"""Builds the issuer of STS sessions. This module and the JOSE library are loaded at the first STS request."""
 
 from __future__ import annotations
 

@@ -39,7 +39,7 @@ class TokenAdmission:
         return bearer_of(require_valid_token(word, self._view.api_token(token), None, self._clock.unix_ms()))
 
     def keep_rate(self, peer: Peer) -> None:
-        """Raises an error if the peer has exceeded its rate limit."""
+        """Counts one call against the peer's rate limit, and raises an error if the limit is exceeded."""
         if error := self._rates.take_or_refuse(peer.name, self._clock.monotonic(), "rpc.too_many_calls"):
             raise error
 

@@ -59,7 +59,7 @@ def _list_initial_groups(bootstrap: Bootstrap) -> tuple[GroupId, ...]:
 
 
 async def _for_each(groups: Iterable[GroupId], work: Callable[[GroupId], Awaitable[object]]) -> None:
-    """Works on a few groups at once. Raises the first error, once all have ended."""
+    """Runs `work` for each group, a few at a time. Raises the first error after all running calls have ended."""
     remaining = iter(groups)
 
     async def work_through_groups() -> None:

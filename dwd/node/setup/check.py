@@ -43,7 +43,10 @@ def _find_lost_metadata(settings: Settings, files: Files) -> Iterator[Fault]:
 
 
 def _find_own_ports(settings: Settings, paths: Paths) -> Container[int]:
-    """Returns the ports of the daemon on this data directory, or all configured ports if it cannot be inspected."""
+    """Returns the ports of the daemon that runs on this data directory.
+
+    Returns all configured ports if that daemon cannot be inspected.
+    """
     daemon_pid = lock_holder(paths.lock)
     if daemon_pid is None:
         return ()
@@ -52,7 +55,9 @@ def _find_own_ports(settings: Settings, paths: Paths) -> Container[int]:
 
 
 def _check_data_dir(paths: Paths, files: Files, clock: Clock) -> Iterator[Fault]:
-    """Yields a fault if `dwd run` would refuse the data: it has no owner, or is from another node, cluster or release.
+    """Yields a fault if `dwd run` would refuse the data directory.
+
+    It refuses data that has no owner marker, or that comes from another node, cluster or release.
 
     Another check reports a broken identity.
     """

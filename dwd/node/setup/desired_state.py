@@ -1,6 +1,6 @@
 """Reads and checks what the environment asks `dwd quickstart` to set up.
 
-Invariant: errors never quote a variable of the key, because any of them may hold the secret by mistake.
+Invariant: errors never quote the access key's variables, because any of them may hold the secret by mistake.
 """
 
 from __future__ import annotations

@@ -53,7 +53,7 @@ async def _read_repository_secret(location: str, identity: Identity, spec: Resto
 
 
 def _make_remote() -> SavedRemote:
-    """Returns the server that this machine's AWS settings name, so that every node can reach it."""
+    """Builds a remote from this machine's AWS settings, so that every node can reach the backup's S3 server."""
     profile, server, _ = read_aws_config()
     keys, bundle = host_keys(profile), os.environ.get("AWS_CA_BUNDLE")
     authority = read_keys(Path(bundle)) if bundle and not server.endpoint.startswith("http://") else b""

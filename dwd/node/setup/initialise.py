@@ -55,7 +55,7 @@ class Bootstrap:
     access_key: str
     sealed_secret: bytes
     shards: int = 1
-    """The initial number of shards. Older files lack this field, and mean one."""
+    """The initial number of shards. Older files lack this field, which implies a single shard."""
     operator_key: bytes = b""
     """The SHA-256 of the first operator's public key. It is empty in older files."""
     operator_expires_unix_ms: int = 0

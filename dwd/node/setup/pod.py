@@ -112,7 +112,10 @@ async def with_machine_zone(settings: Settings, api: ApiServer, *, machine: str,
 
 
 def _read_first_key(file: Path) -> dict[str, str]:
-    """Returns the first key as AWS variables. Only the first pod has the file, and an operator may remove it."""
+    """Returns the cluster's first access key as AWS environment variables, or nothing if the file is missing.
+
+    Only the first pod has the file, and an operator may remove it.
+    """
     if not portable.exists(file):
         return {}
     key = json.loads(file.read_bytes())

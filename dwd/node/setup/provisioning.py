@@ -1,4 +1,4 @@
-"""Brings a running quickstart store to its desired state: the file, then the key, then the buckets.
+"""Sets up a running quickstart store: runs `dwctl apply` on a file, sets the access key, then creates buckets.
 
 The file comes first, so that an invalid one changes nothing. Every step may be repeated.
 """
@@ -60,7 +60,10 @@ async def provision(folder: Path, settings: Settings, desired: DesiredState, con
 
 
 async def _apply_file(context: AdminContext, settings: Settings, file: Path, operator_dir: Path) -> None:
-    """Runs `dwctl apply` with a new certificate, because the owner's may have expired or been moved."""
+    """Runs `dwctl apply` with a newly issued certificate.
+
+    The store owner's certificate may have expired or been moved.
+    """
     await asyncio.to_thread(shutil.rmtree, operator_dir, ignore_errors=True)
     try:
         await issue(settings, OPERATOR_NAME, "admin", operator_dir, clock=context.clock)
@@ -87,7 +90,7 @@ async def _run_dwctl(*arguments: str) -> int:
 
 
 async def _set_key(context: AdminContext, folder: Path, key: AccessKey) -> None:
-    """Replaces the access key that the environment specified before.
+    """Creates the requested access key, and deletes the key that the environment specified at an earlier start.
 
     A key's ID is recorded before the key is created, so no old key is ever missed.
     """

@@ -102,7 +102,7 @@ def record_given_key_id(folder: Path, key_id: str) -> None:
 
 
 def publish_key(folder: Path, settings: Settings, key: AccessKey) -> None:
-    """Puts the key into the owner's files, except those from which the owner has removed it."""
+    """Writes the access key to the store owner's credential files. Skips files whose secret key was removed."""
     fields = {"access_key": key.id, "secret_key": key.secret}
     for path in (folder / OPERATOR / "cluster.json", folder / OPERATOR / "s3.json"):
         with suppress(OSError, ValueError):
@@ -115,7 +115,7 @@ def publish_key(folder: Path, settings: Settings, key: AccessKey) -> None:
 
 
 def _write_config(folder: Path, listen: Mapping[str, str], environment: Mapping[str, str], clock: Clock) -> None:
-    """Writes the settings only once a daemon could start with them."""
+    """Validates the initial settings, and writes them only if a daemon could start with them."""
     if portable.is_dir(folder) and any(path.name not in {f".{CONFIG}.new", "lost+found"} for path in folder.iterdir()):
         hint = "pass a new or empty directory with --dir"
         raise InvalidArgument("quickstart.not_empty", f"{folder} is not empty", hint=hint)
@@ -130,7 +130,7 @@ def _write_config(folder: Path, listen: Mapping[str, str], environment: Mapping[
 
 
 def _render_config(folder: Path, listen: Mapping[str, str]) -> str:
-    def quoted(value: object) -> str:
+    def quote(value: object) -> str:
         return json.dumps(str(value), ensure_ascii=False)
 
     defaults = Settings().listen
@@ -138,11 +138,11 @@ def _render_config(folder: Path, listen: Mapping[str, str]) -> str:
         "# Written once by `dwd quickstart`. `dwd config` explains every key.",
         "[node]",
         'name = "n1"',
-        f"data_dir = {quoted(folder / 'data')}",
-        f"identity_dir = {quoted(folder / 'identity')}",
+        f"data_dir = {quote(folder / 'data')}",
+        f"identity_dir = {quote(folder / 'identity')}",
         "",
         "[listen]",
-        *(f"{key} = {quoted(listen.get(key) or getattr(defaults, key))}" for key in ("grpc", "s3", "admin")),
+        *(f"{key} = {quote(listen.get(key) or getattr(defaults, key))}" for key in ("grpc", "s3", "admin")),
         "",
         "[telemetry]",
         'log_level = "warning"',

@@ -1,4 +1,4 @@
-"""Keeps a hung shard process, whose shards may occupy all threads, from stalling the control group and audit log."""
+"""Reserves threads for the control and audit groups, because a hung shard process may block all shared threads."""
 
 from __future__ import annotations
 

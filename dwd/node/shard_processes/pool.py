@@ -46,7 +46,7 @@ _REPLACED = metrics.counter(
 
 
 class _Child(ChildProcess):
-    """Implements `MachineProcess`."""
+    """The daemon's handle on one shard process. Implements `MachineProcess`."""
 
     def __init__(
         self,
@@ -121,7 +121,10 @@ class ShardProcesses:
         self._lock = threading.Lock()
 
     def choose(self, machine: int) -> MachineProcess | None:
-        """Implements `ChooseProcess`, on any thread."""
+        """Assigns a state machine to the process that has the fewest. Returns None unless all processes are serving.
+
+        Implements `ChooseProcess`, and may be called on any thread.
+        """
         with self._lock:
             if not self._choices or any(child.has_exited for child in self._choices):
                 return None
@@ -149,7 +152,10 @@ class ShardProcesses:
                 _ = await asyncio.wait(runs)
 
     def _update_choices(self) -> None:
-        """Offers the processes to shards only once all are serving. Shards never move, so a late one would get none."""
+        """Makes the processes available for shard assignment only once all of them are serving.
+
+        Shards never move between processes, so a process that started late would get no shards.
+        """
         is_complete = all(supervisor.state is GatewayWorkerState.SERVING for supervisor in self._supervisors.values())
         with self._lock:
             self._choices = list(self._children.values()) if is_complete else []

@@ -99,7 +99,7 @@ async def _serve(server: MachineServer, config: ShardProcessConfig, heartbeats: 
 
 
 async def _drain(_: IpcCall) -> bytes:
-    """Returns at once, because the daemon resumes from whatever position the databases have."""
+    """Acknowledges a drain request at once. The daemon resumes from whatever log position the databases have."""
     return b""
 
 

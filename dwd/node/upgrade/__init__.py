@@ -1,1 +1,1 @@
-"""Applies the upgrade feature to this node's settings and directories: slots, trials and offline migrations."""
+"""Applies upgrades to this node: installed releases (slots), trial runs on its data, and offline migrations."""

@@ -1,4 +1,4 @@
-"""`dwd slot activate`: switches this node by hand, through its supervisor if one runs."""
+"""`dwd slot activate`: switches this node to another release, through the supervisor if it is running."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
 
 WAIT_SECONDS = 900.0
-"""This exceeds the time that a supervisor usually gives a new release, so that the command sees the outcome."""
+"""How long to wait for the new release. It exceeds the supervisor's usual timeout, so the outcome is seen."""
 POLL_SECONDS = 0.2
 
 
@@ -47,7 +47,9 @@ async def activate(
     clock: Clock,
     report: Callable[[str], None],
 ) -> bool:
-    """Activates a release, and returns whether it is serving. Without a running supervisor, only the link changes.
+    """Activates a release, and returns whether that release is now serving.
+
+    If no supervisor is running, only the link to the active release changes.
 
     Raises NotFound, or Unavailable if the node rolled back. Without `force`, raises SafetyRefused for faults or a
     skipped series.
@@ -58,7 +60,7 @@ async def activate(
         activation, target = link.read(), str(release_dir.slot(release).release)
         # A machine that is not a node yet has no data that a release could refuse.
         if not force and identities.exists(paths.identity) and (activation is None or activation.release != target):
-            await _require_fit(examiner_of(config, release_dir, paths, clock).examine, release, report)
+            await _require_runnable(examiner_of(config, release_dir, paths, clock).examine, release, report)
         link.write(record_activation(activation, target, clock.unix_ms()))
         return False
     identity = identities.load(paths.identity, clock=clock)
@@ -68,7 +70,7 @@ async def activate(
         if skips_a_series(release, active):
             message = f"{release} is not compatible with {active}, which the other nodes may be running"
             raise SafetyRefused("release.skipped", message, hint="stop all nodes before you activate this release")
-        fitness = await _require_fit(client.examine, release, report)
+        fitness = await _require_runnable(client.examine, release, report)
         if active.series != release.series:
             _require_adjacent_series(fitness.series, paths)
     await client.switch(release)
@@ -77,7 +79,7 @@ async def activate(
     return True
 
 
-async def _require_fit(
+async def _require_runnable(
     examine: Callable[[Release], Awaitable[Fitness]], release: Release, report: Callable[[str], None]
 ) -> Fitness:
     report(f"checking whether {release} can run on this node")
@@ -90,7 +92,10 @@ async def _require_fit(
 
 
 def _require_adjacent_series(series: Series, paths: Paths) -> None:
-    """Raises SafetyRefused if `series` cannot run beside the finalized series, which other nodes may be running."""
+    """Checks that the release series `series` can run beside the cluster's finalized series.
+
+    Other nodes may still be running the finalized series. Raises SafetyRefused.
+    """
     files = OsFiles()
     finalized = read_marker(files, paths.owner).series if files.exists(paths.owner) else series.name
     if finalized not in {series.name, series.follows}:

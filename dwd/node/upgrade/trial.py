@@ -89,11 +89,11 @@ class Trial:
         if version is not None:
             # Each part gets the whole budget for copies, and gives it back.
             with open_image_directory(paths.images) as images:
-                self._try_groups(images, owner.cluster_id)
+                self._test_groups(images, owner.cluster_id)
             with open_image_directory(paths.images) as images:
                 for number, device in enumerate(self._settings.devices):
                     with self._record_faults(f"device[{number}].path", str(device.path)):
-                        self._try_device(images, number, device.path, owner.cluster_id)
+                        self._test_device(images, number, device.path, owner.cluster_id)
             with open_image_directory(paths.images) as images:
                 for run in self._migrator.dry_run(stores_of(self._settings), version, images):
                     with self._record_faults(_DATA, str(run.migration)):
@@ -101,7 +101,7 @@ class Trial:
                             raise run.error
         return self._result
 
-    def _try_groups(self, images: Images, cluster: ClusterId) -> None:
+    def _test_groups(self, images: Images, cluster: ClusterId) -> None:
         """Copies and replays each group. The log is copied last, so that it is at least as new as every database."""
         copied = list[GroupId]()
         for group in sorted(stored_groups(self._files, self._paths.groups)):
@@ -119,7 +119,10 @@ class Trial:
                 self._result.tried["groups"] += 1
 
     def _copy_group(self, images: Images, cluster: ClusterId, group: GroupId) -> bool:
-        """Copies a group's database, and returns whether it did. The daemon may drop or replace it at any time."""
+        """Copies a group's database, and returns whether a copy was made.
+
+        The running daemon may drop or replace the database at any time.
+        """
         generations = Generations(folder_of(self._paths.groups, group), self._files)
         live = generations.live()
         if live is None or generations.quarantine_reason() is not None:
@@ -168,7 +171,7 @@ class Trial:
             machine.apply(committed)
         self._result.tried["entries"] += len(entries)
 
-    def _try_device(self, images: Images, number: int, path: Path, cluster: ClusterId) -> None:
+    def _test_device(self, images: Images, number: int, path: Path, cluster: ClusterId) -> None:
         if not self._files.exists(path / MARKER):
             self._result.notes.append(f"{path} contains no device")
             return

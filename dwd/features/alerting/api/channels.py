@@ -46,7 +46,9 @@ class AlertChannelsServicer(alert_channels_pb2_grpc.AlertChannelsServicer):
         )
         check_authority(channel.authority)
         await self._store.add(channel, secrets, replace=request.replace)
-        await self._record("channel.set", channel.name, f"now sends to {channel.endpoint} ({channel.kind.value})", by)
+        await self._record_event(
+            "channel.set", channel.name, f"now sends to {channel.endpoint} ({channel.kind.value})", by
+        )
         return _to_message(channel)
 
     async def ListAlertChannels(
@@ -61,7 +63,7 @@ class AlertChannelsServicer(alert_channels_pb2_grpc.AlertChannelsServicer):
         self, request: pb.RemoveAlertChannelRequest, context: Context
     ) -> pb.RemoveAlertChannelReply:
         await self._store.remove(request.name)
-        await self._record("channel.removed", request.name, "was removed", str(peer_of(context)))
+        await self._record_event("channel.removed", request.name, "was removed", str(peer_of(context)))
         return pb.RemoveAlertChannelReply()
 
     async def TestAlertChannels(
@@ -103,7 +105,7 @@ class AlertChannelsServicer(alert_channels_pb2_grpc.AlertChannelsServicer):
             result.outcome, result.reason = "failed", outcome.reason
         return result
 
-    async def _record(self, kind: str, name: str, what: str, by: str) -> None:
+    async def _record_event(self, kind: str, name: str, what: str, by: str) -> None:
         event = RecordEvent(kind=kind, text=f"Alert channel {name} {what}", about=(subjects.channel(name),), by=by)
         await record(self._context.meta, event, deadline=self._context.deadline())
 
@@ -181,7 +183,7 @@ async def try_channel(
     channel: Channel, secrets: Secrets, trigger: Notification, *, leave_open: bool, clock: Clock
 ) -> Outcome:
     """Sends the test alert, and pings the channel's heartbeat if it has one."""
-    alert = _try_alert(channel, secrets, trigger, leave_open=leave_open, clock=clock)
+    alert = _send_test_alert(channel, secrets, trigger, leave_open=leave_open, clock=clock)
     if not channel.genie.heartbeat:
         return await alert
     outcome, ping = await asyncio.gather(
@@ -192,7 +194,7 @@ async def try_channel(
     return outcome
 
 
-async def _try_alert(
+async def _send_test_alert(
     channel: Channel, secrets: Secrets, trigger: Notification, *, leave_open: bool, clock: Clock
 ) -> Outcome:
     """Sends the trigger and then its resolution, each once. Returns the first failure, if there is one."""

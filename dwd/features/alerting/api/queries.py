@@ -105,7 +105,10 @@ async def list_history(service: AlertService, request: pb.ListAlertHistoryReques
 
 
 async def list_rules(context: FeatureContext, name: str, *, forwarded: bool) -> pb.ListAlertRulesReply:
-    """Lists the rules through the control group's leader if possible, as only it knows which failed to evaluate."""
+    """Lists the alert rules, asking the control group's leader if possible.
+
+    Only the leader knows which rules failed to evaluate.
+    """
     leader, service = context.host.leader_node(CONTROL_GROUP), alert_service(context)
     if leader and leader != context.node and not forwarded:
         with suppress(DwError):

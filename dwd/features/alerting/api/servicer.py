@@ -1,4 +1,7 @@
-"""The Alerts service. Any node can change the state, and the control group's leader acts on it in its next round."""
+"""The Alerts gRPC service.
+
+Any node can change the alert state. The control group's leader acts on changes in its next evaluation round.
+"""
 
 from __future__ import annotations
 
@@ -39,18 +42,18 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
         return await queries.get_alert(self._service, request.id)
 
     async def AcknowledgeAlerts(self, request: pb.ChangeAlertsRequest, context: Context) -> pb.ChangeAlertsReply:
-        rules, by = self._service.config().rules, _caller(context)
+        rules, by = self._service.config().rules, _get_caller_name(context)
         changed = await self._service.store.change_in_pieces(
             lambda draft: states.acknowledge(draft, request.ids, rules, by=by, comment=request.comment)
         )
-        return await self._changed(changed)
+        return await self._build_change_reply(changed)
 
     async def ResolveAlerts(self, request: pb.ChangeAlertsRequest, context: Context) -> pb.ChangeAlertsReply:
-        rules, by = self._service.config().rules, _caller(context)
+        rules, by = self._service.config().rules, _get_caller_name(context)
         changed = await self._service.store.change_in_pieces(
             lambda draft: states.resolve(draft, request.ids, rules, by=by, comment=request.comment)
         )
-        return await self._changed(changed)
+        return await self._build_change_reply(changed)
 
     async def ListAlertHistory(self, request: pb.ListAlertHistoryRequest, context: Context) -> pb.ListAlertHistoryReply:
         return await queries.list_history(self._service, request)
@@ -66,7 +69,7 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
             starts = request.starts_unix_ms or draft.unix_ms
             requested = Silence(
                 matchers=checked_matchers(request.matchers, self._service.config().rules),
-                author=_caller(context),
+                author=_get_caller_name(context),
                 comment=request.comment,
                 starts_unix_ms=starts,
                 ends_unix_ms=starts + request.seconds * 1000,
@@ -79,7 +82,7 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
 
     async def EndSilence(self, request: pb.EndSilenceRequest, context: Context) -> pb.SilenceInfo:
         ended = await self._service.store.change(
-            lambda draft: silences.end_silence(draft, request.id, by=_caller(context))
+            lambda draft: silences.end_silence(draft, request.id, by=_get_caller_name(context))
         )
         return silence_info(self._get_last_snapshot(), ended)
 
@@ -90,7 +93,7 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
         rule = overrides.rule_named(self._service.config().rules, request.name)
         change = RuleOverride(
             rule=rule.name,
-            by=_caller(context),
+            by=_get_caller_name(context),
             disabled=request.disabled if request.HasField("disabled") else None,
             severity=_parse_severity(request.severity),
             for_seconds=request.for_seconds if request.HasField("for_seconds") else None,
@@ -117,13 +120,15 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
 
         def store_policy(draft: Draft) -> None:  # the state was read just now, so this copy has a channel that is new
             channels = (channel.name for channel in self._service.config().channels)
-            policies.set_policy(draft, policy, channels, by=_caller(context))
+            policies.set_policy(draft, policy, channels, by=_get_caller_name(context))
 
         await self._service.store.change(store_policy)
         return escalation_info(policy)
 
     async def RemoveEscalation(self, request: pb.RemoveEscalationRequest, context: Context) -> pb.RemoveEscalationReply:
-        await self._service.store.change(lambda draft: policies.remove_policy(draft, request.name, by=_caller(context)))
+        await self._service.store.change(
+            lambda draft: policies.remove_policy(draft, request.name, by=_get_caller_name(context))
+        )
         return pb.RemoveEscalationReply()
 
     async def ListDeliveries(self, request: pb.ListDeliveriesRequest, context: Context) -> pb.ListDeliveriesReply:
@@ -131,13 +136,13 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
 
     async def RetryDeliveries(self, request: pb.ChangeDeliveriesRequest, context: Context) -> pb.ChangeDeliveriesReply:
         chosen = await self._service.store.change(
-            lambda draft: outbox.retry(draft, request.ids, request.channel, by=_caller(context))
+            lambda draft: outbox.retry(draft, request.ids, request.channel, by=_get_caller_name(context))
         )
         return pb.ChangeDeliveriesReply(ids=[delivery.name for delivery in chosen])
 
     async def DropDeliveries(self, request: pb.ChangeDeliveriesRequest, context: Context) -> pb.ChangeDeliveriesReply:
         chosen = await self._service.store.change(
-            lambda draft: outbox.drop(draft, request.ids, request.channel, by=_caller(context))
+            lambda draft: outbox.drop(draft, request.ids, request.channel, by=_get_caller_name(context))
         )
         return pb.ChangeDeliveriesReply(ids=[delivery.name for delivery in chosen])
 
@@ -146,14 +151,14 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
         return alert_service(self._context)
 
     def _get_last_snapshot(self) -> AlertSnapshot:
-        """Returns the alerts as the last change left them."""
+        """Returns a snapshot of the alert state after the most recent change."""
         return self._service.snapshot_of(self._service.store.last)
 
-    async def _changed(self, alerts: Iterable[Alert]) -> pb.ChangeAlertsReply:
+    async def _build_change_reply(self, alerts: Iterable[Alert]) -> pb.ChangeAlertsReply:
         return pb.ChangeAlertsReply(alerts=await run_in_steps(alert_infos(self._get_last_snapshot(), alerts)))
 
 
-def _caller(context: Context) -> str:
+def _get_caller_name(context: Context) -> str:
     return str(peer_of(context))
 
 

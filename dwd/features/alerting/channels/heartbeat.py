@@ -17,7 +17,7 @@ from dwd.runtime.worker import Progress
 
 
 class HeartbeatWorker:
-    """Pings while `is_watching` says that this node evaluates the alert rules."""
+    """Pings OpsGenie heartbeats while `is_watching` reports that this node evaluates the alert rules."""
 
     name = "alerting.heartbeat"
     idle_seconds = 30.0

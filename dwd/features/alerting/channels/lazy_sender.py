@@ -11,7 +11,7 @@ from dwd.runtime import lazy
 
 
 class ChannelSender:
-    """The `ChannelPort` of a daemon."""
+    """Sends notifications through the stored channels. This is the daemon's implementation of `ChannelPort`."""
 
     def __init__(self, store: ChannelStore, clock: Clock) -> None:
         self._store, self._clock = store, clock

@@ -19,5 +19,5 @@ class ChannelPort(Protocol):
         ...
 
     async def send(self, channel: str, notification: Notification) -> Outcome:
-        """Makes one attempt, within SEND_SECONDS. It raises no DwError: a channel that is gone gives `Refused`."""
+        """Makes one delivery attempt within SEND_SECONDS. Never raises DwError: a removed channel yields `Refused`."""
         ...

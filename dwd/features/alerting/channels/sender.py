@@ -34,7 +34,7 @@ _SENDS = counter(
 async def deliver(
     channel: Channel, secrets: Secrets, notification: Notification, *, clock: Clock, seconds: float = SEND_SECONDS
 ) -> Outcome:
-    """Makes one attempt, and raises no DwError."""
+    """Makes one attempt to deliver a notification. Failures are returned as outcomes, never raised as DwError."""
     if channel.kind is Kind.EMAIL:
         outcome = await _deliver_mail(channel, secrets, notification, seconds)
     else:
@@ -68,7 +68,7 @@ def request_for(channel: Channel, secrets: Secrets, notification: Notification, 
 async def post(
     channel: Channel, secrets: Secrets, request: Request, *, clock: Clock, seconds: float = SEND_SECONDS
 ) -> Outcome:
-    """Posts a request once, and raises no DwError."""
+    """Sends an HTTP POST once. Failures are returned as outcomes, never raised as DwError."""
     status, retry_after, body = 0, "", bytearray()
     try:
         async with posted(

@@ -31,11 +31,14 @@ class ChannelStore:
         self._known: dict[str, Kept[Channel]] = {}
 
     def known(self) -> tuple[Channel, ...]:
-        """Returns the channels sorted by name."""
+        """Returns the channels in the local replica, sorted by name."""
         return tuple(record.value for record in self._read_local().values())
 
     def decrypt_cached(self, name: str) -> tuple[Channel, Secrets]:
-        """Returns a channel with the secrets of the same revision. Raises NotFound, Corrupt, VersionRefused."""
+        """Returns a channel from the local replica, with the decrypted secrets of the same revision.
+
+        Raises NotFound, Corrupt or VersionRefused.
+        """
         return self._opened(name, self._read_local().get(name))
 
     async def open(self, name: str) -> tuple[Channel, Secrets]:

@@ -60,12 +60,15 @@ class Channel:
     endpoint: str = ""
     """The scheme, host and port. OpsGenie and e-mail may add a path. A webhook's path is stored as a secret."""
     severities: tuple[Severity, ...] = tuple(Severity)
-    """If this is empty, the channel receives only what is addressed to it by name, as in an escalation step."""
+    """The severities that the channel receives.
+
+    If empty, the channel receives only notifications addressed to it by name, as in an escalation step.
+    """
     matchers: tuple[Matcher, ...] = ()
     reports: bool = False
     """Whether the channel receives reports, such as the monthly SLO report."""
     networks: tuple[str, ...] = ()
-    """The private networks that its address may lie in."""
+    """The private networks in which the channel's server address is allowed to be."""
     authority: bytes = b""
     """The CA certificate (PEM) for the server, if the system does not already trust it."""
     genie: OpsGenieOptions = OpsGenieOptions()
@@ -74,7 +77,7 @@ class Channel:
     changed_by: str = ""
 
     def accepts_alert(self, severity: Severity, labels: Mapping[str, str]) -> bool:
-        """Returns whether an alert is routed here. Its labels include "rule" and "severity"."""
+        """Returns whether an alert is routed to this channel. `labels` includes "rule" and "severity"."""
         return severity in self.severities and all_match(self.matchers, labels)
 
 

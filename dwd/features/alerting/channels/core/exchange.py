@@ -48,7 +48,10 @@ class Answer:
 
 @frozen
 class Request:
-    """A JSON POST request. `confirms` distinguishes the vendor's success from other 2xx, such as a proxy's page."""
+    """A JSON POST request.
+
+    `confirms` checks that a 2xx response is the vendor's confirmation, and not something like a proxy's page.
+    """
 
     url: str = field(repr=False)
     body: bytes = field(repr=False)
@@ -100,7 +103,10 @@ def _extract_error_message(answer: Answer) -> str:
 
 
 def _parse_retry_after(answer: Answer, now_unix_ms: int) -> float:
-    """Returns the seconds to wait from Retry-After, a number or a date. Discord sends it in the body."""
+    """Returns the seconds to wait before a retry.
+
+    The Retry-After header holds a number or a date. Discord sends the delay in the body instead.
+    """
     text = answer.retry_after or str(answer.json_field("retry_after"))
     try:
         seconds = float(text)

@@ -51,12 +51,15 @@ def headline(notification: Notification) -> str:
 
 
 def command_of(notification: Notification) -> str:
-    """Returns the suggested command, unless it is no longer needed."""
+    """Returns the suggested command, or an empty string if the incident is resolved."""
     return "" if notification.action is Action.RESOLVE else notification.command
 
 
 def details(notification: Notification) -> str:
-    """Returns the body: who acted, what it means, and the alerts. The command and the origin are not in it."""
+    """Returns the message body: who acted, the explanation, and the list of alerts.
+
+    The suggested command and the line that names the sending cluster are not included.
+    """
     done = {Action.ACKNOWLEDGE: "Acknowledged", Action.RESOLVE: "Resolved"}.get(notification.action)
     parts = (
         f"{done} by {notification.by}." if done and notification.by else "",
@@ -68,18 +71,18 @@ def details(notification: Notification) -> str:
 
 
 def details_without_files(notification: Notification) -> str:
-    """Returns the body for a channel that cannot carry attachments, and says which they are."""
+    """Returns the body for a channel that cannot carry attachments. The body names the omitted files."""
     names = ", ".join(attachment.name for attachment in notification.attachments)
     left_out = f"Attachments omitted (not supported by this channel): {names}" if names else ""
     return "\n\n".join(filter(None, (details(notification), left_out)))
 
 
 def alert_lines(notification: Notification) -> list[str]:
-    """Returns a line for each of the first alerts. Their count comes first, so that truncation cannot hide it."""
+    """Returns one line per alert, up to ALERTS_SHOWN. The total comes first, so truncation cannot hide it."""
     total, shown = len(notification.alerts) + notification.alerts_left_out, notification.alerts[:ALERTS_SHOWN]
     count = [f"{counted(total, 'alert')}:"] if total > 1 else []
     rest = [f"and {total - len(shown):,} more: dwctl alert list"] if total > len(shown) else []
-    return [*count, *map(_alert_line, shown), *rest]
+    return [*count, *map(_format_alert_line, shown), *rest]
 
 
 def origin(notification: Notification) -> str:
@@ -87,7 +90,7 @@ def origin(notification: Notification) -> str:
     return f"dwd cluster {one_line(notification.cluster)}, {format_time(notification.at_unix_ms)}"
 
 
-def _alert_line(alert: AlertLine) -> str:
+def _format_alert_line(alert: AlertLine) -> str:
     labels = "".join(f" {name}={value}" for name, value in sorted(alert.labels.items()))
     since = f" (since {format_time(alert.since_unix_ms)})" if alert.since_unix_ms else ""
     explanation = f": {alert.explanation}" if alert.explanation else ""

@@ -14,7 +14,10 @@ from dwd.features.alerting.core.rule import Severity
 
 
 class Action(Enum):
-    """What a notification does to the incident of its dedup key. A MESSAGE, such as a report, has no incident."""
+    """What a notification does to the incident that its deduplication key identifies.
+
+    A MESSAGE, such as a report, has no incident.
+    """
 
     TRIGGER = "trigger"
     ACKNOWLEDGE = "acknowledge"
@@ -34,7 +37,7 @@ class AlertLine:
 
 @frozen
 class Attachment:
-    """A file. E-mail and the generic webhook carry it; the other channels only name it."""
+    """An attached file. E-mail and the generic webhook send its content. Other channels show only its name."""
 
     name: str
     media_type: str
@@ -65,7 +68,7 @@ class Notification:
     """The suggested command."""
     runbook: str = ""
     by: str = ""
-    """Who acknowledged or resolved it, where a person did."""
+    """The person who acknowledged or resolved the incident, if any."""
     attachments: tuple[Attachment, ...] = ()
 
 

@@ -41,7 +41,9 @@ class Score:
 
 @frozen
 class Anomaly(SignalCondition):
-    """Is true for each series whose score exceeds `z`. A sample is the signal over its window.
+    """A condition that holds for each series whose z-score exceeds `z`.
+
+    Each sample is the signal's value over one query window.
 
     `spread_min` is a floor for the typical residual. Without it, any change in a flat series would alert.
     """
@@ -105,7 +107,10 @@ class Anomaly(SignalCondition):
 
 
 def score(values: Sequence[float | None], period: int, spread_min: float) -> Score | None:
-    """Scores the last value, given `period` points per season. Returns None if it is missing or history is short."""
+    """Computes the z-score of the last value. `period` is the number of points per season.
+
+    Returns None if the last value is missing or the history is too short.
+    """
     *past, latest = values
     phases = [[value for value in past[phase::period] if value is not None] for phase in range(period)]
     residuals = [

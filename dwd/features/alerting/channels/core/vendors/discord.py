@@ -44,7 +44,7 @@ def request(secrets: Secrets, notification: Notification) -> Request:
 
 
 def _format_command(command: str) -> str:
-    """Formats a command as a code block. One with a backtick is escaped instead, because it could end the block."""
+    """Formats a command as a code block, or as escaped text if it has a backtick, which could end the block."""
     if "`" in command:
         return fit_text(command, FIELD_MAX, _ESCAPES)
     return _FENCED.format(fit_text(command, FIELD_MAX - len(_FENCED)))

@@ -24,7 +24,7 @@ _POLICY = SMTP.clone(cte_type="7bit")
 def build_email(mail: Mail, notification: Notification) -> bytes:
     """Returns the message in a 7-bit encoding, which every server accepts."""
 
-    def message_id(kind: str, name: str) -> str:
+    def make_message_id(kind: str, name: str) -> str:
         digest = hashlib.sha256(f"{notification.cluster}/{name}".encode(errors="replace")).hexdigest()
         return f"<dwd.{kind}.{digest[:24]}@{mail.sender.rpartition('@')[2]}>"
 
@@ -33,8 +33,8 @@ def build_email(mail: Mail, notification: Notification) -> bytes:
     # "=?" begins an encoded word, which could hide a line break.
     message["Subject"] = fit_text(message_text.headline(notification), SUBJECT_MAX).replace("=?", "= ?")
     message["Date"] = datetime.fromtimestamp(notification.at_unix_ms // 1000, UTC)
-    message["Message-ID"] = message_id("message", notification.delivery_id)
-    message["References"] = message_id("incident", notification.dedup_key)
+    message["Message-ID"] = make_message_id("message", notification.delivery_id)
+    message["References"] = make_message_id("incident", notification.dedup_key)
     message["Auto-Submitted"] = "auto-generated"
     command = message_text.command_of(notification)
     parts = (

@@ -1,4 +1,6 @@
-"""PagerDuty. An alert becomes an event under its dedup key, and a message becomes a change event, which pages nobody.
+"""Builds PagerDuty requests.
+
+An alert becomes an event under its dedup key. A plain message becomes a change event, which pages nobody.
 
 Source: PagerDuty, "Events API v2" and its OpenAPI document.
 """
