@@ -27,7 +27,7 @@ class Alerting:
     """The number of dead letters for each channel."""
 
 
-async def _gather(context: FeatureContext) -> Alerting:
+async def _gather_facts(context: FeatureContext) -> Alerting:
     snapshot = await alert_service(context).snapshot(nearby=True)
     dead = dead_letters(snapshot.stored.deliveries.values())
     return Alerting(channels=len(snapshot.config.channels), unheard=snapshot.unrouted_rules(), dead_letters=dead)
@@ -66,4 +66,4 @@ def undelivered_alerts(facts: Facts) -> Iterator[DoctorFinding]:
         yield warning(f"channel {channel}", evidence, f"dwctl alert outbox list --channel {channel}")
 
 
-CHECKS = FeatureChecks(checks=(no_alert_channel, undelivered_alerts), sources={SOURCE: _gather})
+CHECKS = FeatureChecks(checks=(no_alert_channel, undelivered_alerts), sources={SOURCE: _gather_facts})

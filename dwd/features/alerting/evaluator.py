@@ -53,7 +53,10 @@ class _LastResult:
 
 
 class Evaluator:
-    """Implements `EvaluatorPort`. The leader of control calls it every few seconds."""
+    """Evaluates alert rules on metrics, implementing `EvaluatorPort`.
+
+    The control group's leader calls it every few seconds.
+    """
 
     def __init__(self, history: MetricHistory, clock: Clock) -> None:
         self._history = history
@@ -75,7 +78,10 @@ class Evaluator:
         return [await self._evaluate_if_changed(self._last[rule.name], readings, failures) for rule in due]
 
     def _is_due(self, rule: Rule, now: float) -> bool:
-        """Returns whether a new period has begun. Periods are aligned, so rules fall due together and share a call."""
+        """Returns whether the rule's next evaluation period has begun.
+
+        Periods are aligned, so that rules become due together and share one metrics request.
+        """
         last, judged = self._last.get(rule.name), self._evaluated_at.get(rule.name)
         if last is None or last.rule is not rule:
             last = self._last[rule.name] = _LastResult(rule, _choose_period(rule), rule.condition.needs())
@@ -103,7 +109,7 @@ class Evaluator:
         series: dict[Need, tuple[Series, ...]] = {}
         silent, failures = set[str](), {}
 
-        async def ask(span: Span) -> None:
+        async def query_span(span: Span) -> None:
             try:
                 answer = await self._history.ask(tuple(need.query for need in needs[span]), span, now + ASK_SECONDS)
             except DwError as error:
@@ -112,7 +118,7 @@ class Evaluator:
                 series.update(zip(needs[span], answer.results, strict=True))
                 silent.update(answer.unreachable)
 
-        await asyncio.gather(*map(ask, needs))
+        await asyncio.gather(*map(query_span, needs))
         readings = Readings(series=series, now_unix_ms=self._clock.unix_ms(), silent=frozenset(silent))
         if NOW in failures:
             return readings, dict.fromkeys(needs, failures[NOW])

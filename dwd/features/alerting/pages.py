@@ -30,7 +30,7 @@ async def _load_open_alerts(view: View) -> Values:
     return {"found": await view.look("Alerts/ListAlerts", matchers=matchers, limit=OPEN_MAX)}
 
 
-async def _silences(view: View) -> Values:
+async def _load_silences(view: View) -> Values:
     return {"silences": (await view.look("Alerts/ListSilences")).silences, "now_unix_ms": view.clock.unix_ms()}
 
 
@@ -79,7 +79,7 @@ PAGES = (
         query=("match",),
         parts=(
             Part(name="open", load=_load_open_alerts, seconds=3),
-            Part(name="silences", load=_silences, seconds=10),
+            Part(name="silences", load=_load_silences, seconds=10),
             Part(name="resolved", load=_load_resolved, seconds=15),
         ),
         actions={"acknowledge": acknowledge, "silence": _add_silence, "end-silence": _end_silence},

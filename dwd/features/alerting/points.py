@@ -13,6 +13,9 @@ if TYPE_CHECKING:
     from dwd.features.context import FeatureContext
 
 ALERT_RULES: ExtensionPoint[Mapping[str, tuple[Rule, ...]]] = ExtensionPoint()
-"""The keys are the headings of docs/alerts.md. Features may share a heading."""
+"""Lets features add alert rules, keyed by their heading in docs/alerts.md. Features may share a heading."""
 LEADER_SIGNALS: ExtensionPoint[Callable[[FeatureContext], Values]] = ExtensionPoint()
-"""Each yields values for gauges in `signals.gauges.OF_THE_LEADER`. Only the control group's leader calls it."""
+"""Lets features supply values for the gauges in `signals.gauges.OF_THE_LEADER`.
+
+Only the control group's leader calls the registered functions.
+"""

@@ -1,4 +1,4 @@
-"""Conditions on the labels of alerts. Channels and silences choose their alerts with them."""
+"""Defines label matchers, with which channels and silences select alerts."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ _REGULAR = re.compile(r"\.[*+]|\||^\^|\$$")
 
 @frozen
 class Matcher:
-    """Compares one label. With "=~" and "!~" a * in `value` stands for any text. A missing label is empty."""
+    """A test on one label of an alert. A missing label counts as the empty string.
+
+    With the operators "=~" and "!~", a * in `value` matches any text.
+    """
 
     label: str
     operator: str
@@ -44,7 +47,10 @@ def all_match(matchers: Iterable[Matcher], labels: Mapping[str, str]) -> bool:
 
 
 def _matches_wildcard(text: str, pattern: str) -> bool:
-    """Matches without `fnmatch`, which would compile on the event loop and cache thousands of users' patterns."""
+    """Returns whether the text matches a pattern with * wildcards.
+
+    `fnmatch` is avoided because it would compile patterns on the event loop, and cache thousands of them.
+    """
     first, *rest = pattern.split("*")
     if not rest or not text.startswith(first):
         return text == pattern

@@ -28,7 +28,10 @@ class Severity(IntEnum):
 
 @frozen
 class Inhibition:
-    """Mutes the alerts of `rule` that have the same values in the labels `equal` as the alert that fires."""
+    """Lets a firing alert mute the alerts of another rule, named by `rule`.
+
+    The two alerts must have the same values for the labels listed in `equal`.
+    """
 
     rule: str
     equal: tuple[str, ...] = ()

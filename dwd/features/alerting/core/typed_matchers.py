@@ -36,7 +36,7 @@ def checked_matchers(texts: Iterable[str], rules: Mapping[str, Rule]) -> tuple[M
 
 
 def normalize_label(text: str, rules: Mapping[str, Rule]) -> str:
-    """Returns the name of a label as alerts spell it, or else the text."""
+    """Returns the canonical spelling of a label name. Unknown names are returned unchanged."""
     return "rule" if text == "alertname" else match_spelling(text, _list_all_labels(rules))  # Alertmanager calls it so
 
 

@@ -31,7 +31,10 @@ _log = structlog.get_logger("dwd.alerting")
 
 
 class NotificationDispatcher:
-    """Worker "alerting.outbox". Wake it after each evaluation that leaves deliveries, and from `on_done`."""
+    """The worker that sends the outbox's notifications.
+
+    Wake it after each evaluation that leaves deliveries queued, and from the `on_done` callback.
+    """
 
     name = "alerting.outbox"
 
@@ -48,7 +51,7 @@ class NotificationDispatcher:
         self._store, self._channels, self._tasks, self._tenure, self._rng = store, channels, tasks, tenure, rng
         self._busy: set[str] = set()
         self._accepted: dict[str, int] = {}
-        """The number of the delivery that each channel accepted, until the control group has recorded that."""
+        """For each channel, the number of a delivery that it accepted but the control group has not yet recorded."""
         self._last_error: Exception | None = None
         self.idle_seconds = IDLE_SECONDS
         self._on_done = on_done
@@ -58,7 +61,7 @@ class NotificationDispatcher:
         return 0.0 if self._store.last.deliveries else UNTIL_CHANGE
 
     async def work(self) -> Progress:
-        """Starts the attempts that are due. Raises any error that an earlier one got from the control group."""
+        """Starts the delivery attempts that are due. Raises any control group error from an earlier attempt."""
         error, self._last_error, self.idle_seconds = self._last_error, None, IDLE_SECONDS
         if (tenure := self._tenure()) is None:
             return Progress.IDLE
@@ -71,11 +74,11 @@ class NotificationDispatcher:
             if wait_ms:
                 self.idle_seconds = min(self.idle_seconds, wait_ms / 1000)
             else:
-                _ = self._tasks.spawn(self._attempt(channel, tenure), name=f"{self.name}/{channel}")
+                _ = self._tasks.spawn(self._attempt_delivery(channel, tenure), name=f"{self.name}/{channel}")
                 self._busy.add(channel)
         return Progress.IDLE
 
-    async def _attempt(self, channel: str, tenure: Tenure) -> None:
+    async def _attempt_delivery(self, channel: str, tenure: Tenure) -> None:
         try:
             await self._deliver_next(channel, tenure)
         except Exception as error:  # noqa: BLE001 - `work` raises it; on this task it would end the node
@@ -108,7 +111,7 @@ class NotificationDispatcher:
 
 
 async def send(channels: ChannelPort, channel: str, message: Notification) -> Outcome:
-    """Makes one attempt, and raises nothing."""
+    """Makes one delivery attempt. Never raises: an unexpected exception becomes a `Retry` outcome."""
     try:
         return await channels.send(channel, message)
     except Exception as error:  # noqa: BLE001 - a bug in one vendor's code must end neither the node nor the others

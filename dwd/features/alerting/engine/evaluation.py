@@ -30,7 +30,7 @@ FOLLOWER_SECONDS = 30.0
 """The polling interval of nodes that do not lead. An election wakes them."""
 WATCHING_SECONDS = 30.0
 JUDGEMENT_SECONDS = 20.0
-"""Older results are discarded, because the process must have stalled since it computed them."""
+"""The maximum age of rule results. Older results are discarded, because the process must have stalled."""
 UNWRITABLE_SECONDS = 30.0
 """The control group counts as unwritable once all its leader's writes have failed for this long."""
 OWN_RULES = frozenset({QUORUM_RULE, FAILED_RULE})
@@ -68,6 +68,7 @@ class Evaluation:
         return FOLLOWER_SECONDS if self._tenure is None else ROUND_SECONDS
 
     def tenure(self) -> Tenure | None:
+        """Returns this node's fencing token as rule evaluator, or None if the node is not the evaluating leader."""
         return self._tenure if self._leads() else None
 
     def is_evaluating(self) -> bool:
@@ -80,7 +81,10 @@ class Evaluation:
 
     @property
     def quiet_seconds(self) -> float:
-        """How long the worker may sleep. It skips rounds with no due rule, unless an alert may have to be sent."""
+        """How long the worker may sleep.
+
+        Rounds in which no rule is due are skipped, unless there are open alerts or incidents that may need sending.
+        """
         if self._tenure is None:
             return UNTIL_CHANGE
         if self._store.last.alerts or self._store.last.incidents:
@@ -93,8 +97,8 @@ class Evaluation:
             self._failing_since, self._write_error = None, ""
             return Progress.IDLE
         if self._tenure is None:
-            with self._tracking_failures():
-                self._tenure = await self._store.change(self._claim)
+            with self._track_write_failures():
+                self._tenure = await self._store.change(self._claim_evaluator_role)
         tenure, results, self._unfinished = self._tenure, self._unfinished, ()
         results = results or await self._evaluate_rules()
 
@@ -106,7 +110,7 @@ class Evaluation:
             recent = self._clock.monotonic() - self._evaluated_at <= JUDGEMENT_SECONDS
             return (yield from rounds.run_round(draft, self._config(), results if recent else ()))
 
-        with self._tracking_failures():
+        with self._track_write_failures():
             finished = await self._store.change_in_pieces(apply_results, tenure=tenure, nearby=True)
         if finished is None:
             self._tenure = None
@@ -117,7 +121,7 @@ class Evaluation:
         return Progress.IDLE if finished else Progress.BUSY
 
     @contextmanager
-    def _tracking_failures(self) -> Iterator[None]:
+    def _track_write_failures(self) -> Iterator[None]:
         try:
             yield
         except DwError as error:
@@ -128,7 +132,7 @@ class Evaluation:
             raise
         self._failing_since, self._write_error = None, ""
 
-    def _claim(self, draft: Draft) -> Tenure:
+    def _claim_evaluator_role(self, draft: Draft) -> Tenure:
         token = self._rng.token_bytes(8).hex()
         draft.head = replace(draft.head, evaluator=token)
         return Tenure(token=token, ahead_ms=draft.steady_ms - int(self._clock.monotonic() * 1000), clock=self._clock)

@@ -41,7 +41,7 @@ Readings = list[tuple[float, Mapping[str, str]]]
 def export_gauges(stored: Callable[[], EngineState | None], channels: ChannelPort) -> Iterator[None]:
     """Exports the gauges during the block. `stored` returns None on a node that does not evaluate rules."""
 
-    def alerts() -> Readings:
+    def sample_alerts() -> Readings:
         if (engine_state := stored()) is None:
             return []
         counts = Counter((alert.severity, alert.state) for alert in engine_state.alerts.values())
@@ -52,14 +52,14 @@ def export_gauges(stored: Callable[[], EngineState | None], channels: ChannelPor
             if state is not State.RESOLVED
         ]
 
-    def deliveries(*, dead: bool) -> Readings:
+    def sample_deliveries(*, dead: bool) -> Readings:
         if (engine_state := stored()) is None:
             return []
         counts = Counter(delivery.channel for delivery in engine_state.deliveries.values() if delivery.dead is dead)
         return [(counts[channel.name], {"channel": channel.name}) for channel in channels.known()]
 
     with ExitStack() as stack:
-        stack.callback(_ALERTS.watch(alerts))
-        stack.callback(_WAITING.watch(partial(deliveries, dead=False)))
-        stack.callback(_DEAD.watch(partial(deliveries, dead=True)))
+        stack.callback(_ALERTS.watch(sample_alerts))
+        stack.callback(_WAITING.watch(partial(sample_deliveries, dead=False)))
+        stack.callback(_DEAD.watch(partial(sample_deliveries, dead=True)))
         yield

@@ -20,15 +20,25 @@ from dwd.runtime.files import Files
 SILENCE_SECONDS = 3.0
 ASK_SECONDS = 1.5
 ASKED_MAX = 8
-"""A node probes this many nodes at the start of the order, and this many directly before itself."""
+"""Limits the probes that decide which node sends the alert.
+
+All nodes have a fixed order. A node probes this many nodes at the start of that order, and this many directly before
+itself.
+"""
 SHORT_TERM_TIMEOUTS = 12
 """A term is short if it ends within this many election timeouts, of at least a second each."""
 SHORT_TERMS_MAX = 5
-"""After this many consecutive short terms, a node with a full disk ignores a leader until its term is not short."""
+"""How many consecutive short Raft terms a node with a full disk tolerates.
+
+Beyond that, the node treats the group as leaderless until a term lasts longer.
+"""
 
 
 class ControlQuorum:
-    """Implements `Quorum`. It looks at memory only, until the quorum is lost."""
+    """This node's view of the control group's quorum. Implements `Quorum`.
+
+    While there is a quorum, only in-memory state is read.
+    """
 
     def __init__(
         self, node: NodeId, host: Host, meta: MetaClient, clocks: GrpcClocks, clock: Clock, *, election_seconds: float
@@ -48,10 +58,10 @@ class ControlQuorum:
 
     def votes(self) -> bool:
         """Returns whether this node is a voter of the control group."""
-        return self._node in self._voters()
+        return self._node in self._list_voters()
 
     async def is_speaker(self) -> bool:
-        voters = self._voters()
+        voters = self._list_voters()
         order = sorted({self._node, *(row.node for row in self._meta.view.topology().nodes)})
         order.sort(key=lambda node: node not in voters)
         before = order[: order.index(self._node)]
@@ -75,7 +85,7 @@ class ControlQuorum:
             self._term, self._term_seen_at, self._short_terms = term, now, self._short_terms + 1
         return self._short_terms > SHORT_TERMS_MAX
 
-    def _voters(self) -> set[NodeId]:
+    def _list_voters(self) -> set[NodeId]:
         members = self._host.status(CONTROL_GROUP).configuration.members
         return {member.node for member in members if member.role is MemberRole.VOTER}
 

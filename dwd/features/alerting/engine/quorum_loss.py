@@ -37,7 +37,7 @@ START_SECONDS = 60.0
 STILL_SECONDS = 10.0
 """A node that has not checked for this long was stalled, and cannot know whether there was a leader meanwhile."""
 SPEAKER_SECONDS = 30.0
-"""How often a node checks whether it has become the speaker."""
+"""How often a node checks whether it has become responsible for notifying every channel."""
 
 _log = structlog.get_logger("dwd.alerting")
 
@@ -57,7 +57,10 @@ class Quorum(Protocol):
     def votes(self) -> bool: ...
 
     async def is_speaker(self) -> bool:
-        """Returns whether all nodes before this one in the order are unreachable."""
+        """Returns whether this node must notify every channel.
+
+        That is the case if all nodes before it in the fixed node order are unreachable.
+        """
         ...
 
 

@@ -62,7 +62,10 @@ class AlertService:
     quorum_loss: QuorumLossNotifier
 
     async def snapshot(self, *, nearby: bool = False) -> AlertSnapshot:
-        """Returns the alerts even without a quorum, when they matter most. With `nearby` it does not wait for one."""
+        """Returns the current alerts. Without a quorum, when alerts matter most, it reads the local replica.
+
+        With `nearby`, it always reads the local replica and does not wait for a quorum.
+        """
         if self.quorum.is_led():
             with suppress(Unavailable, DeadlineExceeded, Busy):
                 return self.snapshot_of(await self.store.read(nearby=nearby))
@@ -81,7 +84,7 @@ class AlertService:
         )
 
     async def find(self, snapshot: AlertSnapshot, name: str) -> Alert:
-        """Returns the alert with an id, resolved or not, or the worst open one of a rule.
+        """Finds an alert by its ID, even if it is resolved. For a rule name, returns the rule's worst open alert.
 
         Raises NotFound, InvalidArgument.
         """

@@ -66,7 +66,7 @@ class Control(RecordBackend, Protocol):
 
 @frozen(kw_only=False)
 class _Table:
-    """One mapping of the state: the type of its values, and how a value gives its key."""
+    """Describes one mapping in `EngineState`: its value type, and the function that returns a value's key."""
 
     shape: type
     key: Callable[[Any], object]
@@ -98,11 +98,11 @@ class EngineStore:
 
     @property
     def last(self) -> EngineState:
-        """What was read or written last."""
+        """The state that this store most recently read or wrote."""
         return self._stored
 
     async def read(self, *, nearby: bool = False) -> EngineState:
-        """Returns the state: linearizably, or from this node's copy, which needs no quorum."""
+        """Reads the state linearizably. With `nearby`, reads the local replica instead, which needs no quorum."""
         return (await self._load(self._make_reader(nearby=nearby)))[1]
 
     async def change(self, edit: Callable[[Draft], A], *, tenure: Tenure | None = None) -> A:

@@ -17,14 +17,16 @@ def _make_count_condition(signal: Signal, says: str) -> Incomplete:
     return Incomplete(Threshold(signal, says=says), _UNCOUNTED, "block counts are missing for some shards")
 
 
-def _count_blocks(state: str) -> Signal:
+def _make_block_count_signal(state: str) -> Signal:
     return level("dwd.blocks.short", combine=Combine.SUM, state=state)
 
 
 RULES = (
     Rule(
         name="BlocksUnreadable",
-        condition=_make_count_condition(_count_blocks("unreadable"), "Blocks with too few fragments: {value}"),
+        condition=_make_count_condition(
+            _make_block_count_signal("unreadable"), "Blocks with too few fragments: {value}"
+        ),
         severity=Severity.CRITICAL,
         for_seconds=30,
         clear_seconds=MINUTE,
@@ -42,7 +44,7 @@ RULES = (
     ),
     Rule(
         name="BlocksExposed",
-        condition=_make_count_condition(_count_blocks("exposed"), "Blocks with no redundancy left: {value}"),
+        condition=_make_count_condition(_make_block_count_signal("exposed"), "Blocks with no redundancy left: {value}"),
         severity=Severity.CRITICAL,
         for_seconds=15 * MINUTE,
         clear_seconds=MINUTE,
@@ -60,7 +62,7 @@ RULES = (
     ),
     Rule(
         name="BlocksDegraded",
-        condition=_make_count_condition(_count_blocks("degraded"), "Degraded blocks: {value}"),
+        condition=_make_count_condition(_make_block_count_signal("degraded"), "Degraded blocks: {value}"),
         severity=Severity.WARNING,
         for_seconds=HOUR,
         clear_seconds=MINUTE,

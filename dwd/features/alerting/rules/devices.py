@@ -12,7 +12,7 @@ from dwd.runtime.observability.query import NODE, Span
 _AVAILABLE = level("dwd.devices.available", NODE, "device", unit=Unit.BYTES)
 
 
-def _match_state(state: str, says: str) -> Threshold:
+def _make_state_condition(state: str, says: str) -> Threshold:
     return Threshold(flag("dwd.devices.state", NODE, "device", state=state), says=says)
 
 
@@ -23,7 +23,7 @@ def _inhibit_on_device(*rules: str) -> tuple[Inhibition, ...]:
 RULES = (
     Rule(
         name="DeviceFailed",
-        condition=_match_state("failed", "The device is out of service"),
+        condition=_make_state_condition("failed", "The device is out of service"),
         severity=Severity.CRITICAL,
         for_seconds=30,
         clear_seconds=MINUTE,
@@ -39,7 +39,7 @@ RULES = (
     ),
     Rule(
         name="DeviceReadOnly",
-        condition=_match_state("read_only", "The file system rejects writes"),
+        condition=_make_state_condition("read_only", "The file system rejects writes"),
         severity=Severity.WARNING,
         for_seconds=30,
         clear_seconds=MINUTE,
@@ -57,7 +57,7 @@ RULES = (
     ),
     Rule(
         name="DeviceHung",
-        condition=_match_state("hung", "The disk is not responding"),
+        condition=_make_state_condition("hung", "The disk is not responding"),
         severity=Severity.WARNING,
         for_seconds=2 * MINUTE,
         clear_seconds=2 * MINUTE,
@@ -104,7 +104,7 @@ RULES = (
     ),
     Rule(
         name="DeviceFull",
-        condition=_match_state("full", "The device is out of space and rejects writes"),
+        condition=_make_state_condition("full", "The device is out of space and rejects writes"),
         severity=Severity.CRITICAL,
         for_seconds=30,
         clear_seconds=5 * MINUTE,

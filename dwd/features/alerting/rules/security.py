@@ -20,7 +20,7 @@ _NODE_URGENT = Threshold(flag("dwd.node.certificate.overdue", NODE, urgency="urg
 _OPERATOR_OVERDUE = Threshold(flag("dwd.operators.certificate.overdue", "operator", of_leader=True))
 
 
-def _match_findings(detectors: str) -> Rate:
+def _make_findings_condition(detectors: str) -> Rate:
     return Rate(
         increase("dwd.security.findings", "detector", seconds=15 * MINUTE, detector=detectors), 1, "Findings: {value}"
     )
@@ -138,7 +138,9 @@ RULES = (
     ),
     Rule(
         name="AttackSeen",
-        condition=_match_findings("brute_force|spraying|enumeration|distributed|rate|new_network|listing_sweep"),
+        condition=_make_findings_condition(
+            "brute_force|spraying|enumeration|distributed|rate|new_network|listing_sweep"
+        ),
         severity=Severity.WARNING,
         for_seconds=0,
         clear_seconds=MINUTE,
@@ -157,7 +159,7 @@ RULES = (
     ),
     Rule(
         name="DataUnderAttack",
-        condition=_match_findings("mass_delete|ransomware"),
+        condition=_make_findings_condition("mass_delete|ransomware"),
         severity=Severity.CRITICAL,
         for_seconds=0,
         clear_seconds=MINUTE,

@@ -26,7 +26,7 @@ STALLS_VERSION = 19
 SAVED_AFTER_MS = 60_000
 """The minimum duration of a stall that is saved. Shorter stalls are not worth a write."""
 _GRACE_STEP = 2
-"""The step in which a CA rotation waits for operators. In the others it waits for nodes and regions."""
+"""The step in which a CA rotation waits for operators. In its other steps, it waits for nodes and regions."""
 
 
 def member_gauges(topology: Topology, now_ms: int) -> Values:
@@ -57,7 +57,9 @@ class SavedStalls:
 
 
 class Stalls:
-    """Measures how long each job has made no progress. A job's timestamp cannot tell, because lease renewals update it.
+    """Measures how long each job has made no progress.
+
+    A job's timestamp does not show this, because lease renewals also update the timestamp.
 
     `waiting` names the kinds of jobs that wait by design. Those count only while they are paused or failing.
     """

@@ -1,4 +1,4 @@
-"""Conditions that are made of others. The first part gives the labels, the value and the explanation."""
+"""Combines alert conditions. The first operand supplies an alert's labels, value and explanation."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from dwd.runtime.observability.query import Labels
 
 @frozen(kw_only=False)
 class Both:
-    """Is true where both conditions are. The second's labels must be a subset of the first's."""
+    """The logical AND of two conditions, per label set. The labels of `second` must be a subset of those of `first`."""
 
     first: Condition
     second: Condition
@@ -61,7 +61,10 @@ class Both:
 
 @frozen(kw_only=False)
 class Incomplete:
-    """Is true where `first` is. While `blind` is true, data is missing, so no instance counts as clear."""
+    """Wraps the condition `first`, and keeps its alerts from clearing while data is missing.
+
+    The condition `blind` detects the missing data, and `reason` describes it.
+    """
 
     first: Condition
     blind: Condition
@@ -97,7 +100,10 @@ class Incomplete:
 
 @frozen
 class Absence:
-    """Is true for each instance of `expected` that has no series in the signal. Both have the same labels."""
+    """Detects missing metrics: holds for each label set where `expected` holds but `signal` has no series.
+
+    `expected` and `signal` must have the same label names.
+    """
 
     signal: Signal
     expected: Condition

@@ -41,7 +41,11 @@ class MissingData:
 
 @dataclass(frozen=True, kw_only=True)
 class ConditionResult:
-    """The result of a condition. An instance that no field covers no longer exists, and so is clear."""
+    """The result of evaluating a condition.
+
+    The condition holds for `instances`, is false for `clear`, and is unknown for `doubts`. A label set that none of
+    these covers no longer exists, and counts as clear.
+    """
 
     instances: tuple[Instance, ...] = ()
     clear: frozenset[Labels] = frozenset()
@@ -56,6 +60,7 @@ class ConditionResult:
 
     @cached_property
     def holding(self) -> Mapping[Labels, Instance]:
+        """The instances for which the condition is true, keyed by their labels."""
         return {instance.labels: instance for instance in self.instances}
 
 
@@ -78,7 +83,7 @@ class Readings:
     down: frozenset[str] = frozenset()
     """The nodes that the control group lists as down. They serve nothing, so totals are complete without them."""
     unready: frozenset[str] = frozenset()
-    """The nodes whose workers may not have fed their gauges: they have just started, or do not report."""
+    """The nodes whose gauges may still be unset, because the nodes have just started or do not report."""
     leader_unready: bool = False
     """Whether the gauges that only the control group's leader reports may still be unset."""
 

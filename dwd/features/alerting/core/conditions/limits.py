@@ -35,7 +35,7 @@ _OPERATORS = {Is.ABOVE: operator.gt, Is.AT_LEAST: operator.ge, Is.BELOW: operato
 
 @frozen(kw_only=False)
 class Threshold(SignalCondition):
-    """Is true for each series that is beyond the bound."""
+    """A condition that holds for each series whose latest value passes `comparison` against `bound`."""
 
     comparison: Is = Is.ABOVE
     bound: float = 0
@@ -84,7 +84,10 @@ class Rate(SignalCondition):
 
 @frozen
 class Ratio:
-    """Is true where `part` divided by `whole` is beyond the bound. A `whole` below `whole_min` never alerts."""
+    """A condition that compares the ratio `part` / `whole` with `bound`.
+
+    A series whose `whole` is below `whole_min` never alerts.
+    """
 
     part: Signal
     whole: Signal
@@ -124,7 +127,10 @@ class Ratio:
 
 
 def _make_instances(values: Mapping[Labels, float], says: str, unit: Unit, limit: float | None) -> Iterable[Instance]:
-    """Returns an instance for each value. Explanations omit a limit that any occurrence would reach."""
+    """Returns an instance for each value.
+
+    The explanation mentions the limit, unless the limit is trivial: zero, or a count of 1.
+    """
     suffix = "" if not limit or (unit is Unit.COUNT and limit == 1) else f"; the limit is {unit.show(limit)}"
     return (
         Instance(labels=labels, value=value, explanation=f"{says.format(value=unit.show(value))}{suffix}.")

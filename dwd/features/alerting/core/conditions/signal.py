@@ -12,7 +12,7 @@ from dwd.features.alerting.core.conditions.condition import ConditionResult, Ins
 from dwd.runtime.observability.query import NODE, NOW, Labels, Query, Read, Series, Span
 
 MEMBER = "member"
-"""The label of a gauge that is about another node. Alerts call it `node`."""
+"""The label that names the node which a gauge describes, when another node reports it. Alerts call it `node`."""
 LIVE_SECONDS = 4
 """The evaluation interval for gauges. It is short, because their values are read live."""
 SAMPLED_SECONDS = 20
@@ -83,7 +83,10 @@ class Signal:
         clear: Iterable[Labels],
         doubts: Iterable[MissingData] = (),
     ) -> ConditionResult:
-        """Builds the result, noting the nodes whose data is missing. A total that lacks a live node clears no alert."""
+        """Builds a condition's result, and records which nodes' data is missing.
+
+        A cluster-wide total that lacks a live node's data cannot clear an alert.
+        """
         partial = not self.of_leader and NODE not in self.query.by and readings.silent - readings.down
         return ConditionResult(
             instances=tuple(instances),

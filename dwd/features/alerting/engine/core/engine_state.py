@@ -24,14 +24,17 @@ from dwd.meta.core.control.events.commands import RecordEvent
 JUMP_MS = 2_000
 """The wall clock has jumped if it differs from the elapsed time by more than this."""
 CHANGE_BYTES = 600 * 1024
-"""A round stops once it has written about this much, and the next one goes on. A command holds 1 MiB."""
+"""The approximate write budget of one evaluation round. The next round handles the remaining changes.
+
+A Raft command holds at most 1 MiB.
+"""
 RESERVE_BYTES = 200 * 1024
 """The extra bytes that a round may write for the first messages of new incidents."""
 
 
 @frozen
 class EngineState:
-    """Holds everything that is open. Resolved alerts and message bodies are stored apart, and read on demand."""
+    """The engine's active state. Resolved alerts and message bodies are stored separately, and read on demand."""
 
     head: Head = field(default_factory=Head)
     alerts: Mapping[AlertKey, Alert] = field(default_factory=dict)
@@ -50,7 +53,10 @@ class EngineState:
 
 @frozen
 class Tenure:
-    """The period in which one leader evaluates. Within it, steady time follows only that node's monotonic clock."""
+    """One leader's period as the rule evaluator, identified by a fencing token.
+
+    During this period, steady time (wall time without jumps) follows only that leader's monotonic clock.
+    """
 
     token: str
     ahead_ms: int
@@ -64,7 +70,7 @@ class Tenure:
 
 
 class Draft:
-    """A change to the engine's state at one moment. It is written atomically."""
+    """A mutable copy of the engine's state at one moment. All changes made to a draft are written atomically."""
 
     def __init__(self, stored: EngineState, unix_ms: int, tenure: Tenure | None = None) -> None:
         self.head, self.unix_ms, self.steady_ms = stored.head, unix_ms, stored.steady_ms(unix_ms)
@@ -93,6 +99,7 @@ class Draft:
         return self.spent_bytes >= CHANGE_BYTES + RESERVE_BYTES * urgent
 
     def stored(self) -> EngineState:
+        """Returns the engine state that results from this draft's changes."""
         return EngineState(
             head=replace(self.head, steady_ms=self.steady_ms),
             alerts=self.alerts,

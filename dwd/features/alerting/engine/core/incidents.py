@@ -27,7 +27,10 @@ PER_RULE_MAX = 5
 """Once a rule has this many open groups, its further alerts share one group, whatever their labels."""
 UPDATE_MS_MIN = 30 * 1000
 UPDATE_MS_MAX = 5 * 60 * 1000
-"""A group's later alerts are sent after a wait that doubles with each update or incident, within these bounds."""
+"""The bounds on the delay before further alerts of a group are sent.
+
+The delay doubles with each update or new incident.
+"""
 STORM_INCIDENTS = 5
 STORM_PAGE_MS = 60 * 60 * 1000
 """A group with STORM_INCIDENTS open incidents pages at most this often. Alerts in between are sent as updates."""
@@ -49,7 +52,7 @@ class AlertContext:
 
 
 def dispatch(draft: Draft, config: AlertContext) -> Work[None]:
-    """Brings the incidents in line with the alerts, and puts what is due into the outbox."""
+    """Updates the incidents to match the current alerts, and queues the notifications that are due."""
     silences = (*draft.silences.values(), *config.maintenance)
     muting = Muter(draft.alerts.values(), silences, config.rules, draft.unix_ms)
     fired = {alert.number: alert for alert in draft.alerts.values() if alert.number and alert.rule in config.rules}
@@ -72,7 +75,7 @@ def dispatch(draft: Draft, config: AlertContext) -> Work[None]:
 
 
 def policy_of(incident: Incident, known: Mapping[str, Policy], member: Alert) -> Policy:
-    """Returns the policy that the incident began under, unless that was removed."""
+    """Returns the incident's original escalation policy or, if it was removed, the policy that matches `member`."""
     ordered = policies.sort_policies(known)
     return next(
         (policy for policy in ordered if policy.name == incident.group.policy), policies.policy_for(member, ordered)
@@ -138,12 +141,12 @@ def _choose_incident(draft: Draft, config: AlertContext, group: Group, earlier: 
         age_ms = draft.steady_ms - latest.opened_steady_ms
         if len(earlier) >= STORM_INCIDENTS and age_ms < STORM_PAGE_MS:
             return latest
-        if age_ms < _update_wait_ms(len(earlier) - 1):
+        if age_ms < _compute_update_delay_ms(len(earlier) - 1):
             return None
     return _open_incident(draft, config, group)
 
 
-def _update_wait_ms(updates: int) -> int:
+def _compute_update_delay_ms(updates: int) -> int:
     return min(UPDATE_MS_MIN << min(updates, 8), UPDATE_MS_MAX)
 
 
@@ -154,14 +157,17 @@ def _open_incident(draft: Draft, config: AlertContext, group: Group) -> Incident
 
 
 def _notify_channels(draft: Draft, config: AlertContext, incident: Incident, members: Sequence[Alert]) -> None:
-    """Sends a trigger to the channels whose step has come, and again to all as an update or a reminder."""
+    """Queues a trigger for each channel whose escalation step has become due.
+
+    Channels that were already notified get the trigger again when an update or reminder is due.
+    """
     policy = policy_of(incident, draft.policies, members[0])
     due = policies.route(policy, members[0], config.channels, draft.steady_ms - incident.opened_steady_ms)
     new = [name for name in due if name not in incident.told]
     notified = [channel for channel in config.channels if channel.name in incident.told]
     quiet_ms, updated = draft.steady_ms - incident.told_steady_ms, incident
     repeats: list[str] = []
-    if incident.grown and quiet_ms >= _update_wait_ms(incident.updates):
+    if incident.grown and quiet_ms >= _compute_update_delay_ms(incident.updates):
         repeats, updated = (
             [channel.name for channel in notified],
             replace(updated, grown=False, updates=incident.updates + 1),

@@ -59,7 +59,7 @@ def message(outage: Outage, config: AlertContext, action: Action, unix_ms: int) 
 
 
 def end(draft: Draft, config: AlertContext, outage: Outage) -> None:
-    """Queues the resolution, and puts the alert into the history unless another node did so."""
+    """Queues the outage's resolution. Also adds its alert to the history, unless another node already did."""
     notified = [channel.name for channel in config.channels if channel.name in outage.told]
     resolution = message(outage, config, Action.RESOLVE, draft.unix_ms)
     outbox.enqueue(draft, resolution, notified)

@@ -1,4 +1,4 @@
-"""Builds notifications and queues them. A delivery stays until its channel took it, or an operator dropped it.
+"""Builds and queues notifications. A delivery stays queued until its channel accepts it or an operator drops it.
 
 Invariants:
 * the deliveries of one channel and dedup key are made in order: only the first that is not dead may be tried,
@@ -82,7 +82,10 @@ def enqueue(draft: Draft, message: Notification, channels: Iterable[str]) -> Non
 
 
 def enqueue_report(draft: Draft, key: str, report: Notification, channels: Sequence[str]) -> int:
-    """Enqueues a report once for each key, and returns for how many channels. Raises InvalidArgument."""
+    """Queues a report for the channels, unless a report with this `key` was already queued.
+
+    Returns the number of deliveries added. Raises InvalidArgument if the report is too large.
+    """
     if len(report.text.encode()) + sum(len(file.content) for file in report.attachments) > REPORT_BYTES_MAX:
         message = f"a report must be at most {REPORT_BYTES_MAX // KIB} KiB"
         raise InvalidArgument("alert.report_size", message, hint="omit an attachment")
@@ -96,14 +99,17 @@ def enqueue_report(draft: Draft, key: str, report: Notification, channels: Seque
 
 
 def next_of_each_channel(stored: EngineState, steady_ms: int) -> dict[str, tuple[Delivery, int]]:
-    """Returns what each channel is to be sent next, and in how many milliseconds. The most severe goes first."""
+    """Returns each channel's next delivery, and the milliseconds until it is due.
+
+    Among the deliveries that are due, the most severe goes first.
+    """
     firsts: dict[tuple[str, str], Delivery] = {}
     for delivery in stored.deliveries.values():
         if delivery.stream not in firsts or firsts[delivery.stream].dead:
             firsts[delivery.stream] = delivery
     unrefused = (delivery for delivery in firsts.values() if not delivery.dead or delivery.due_steady_ms)
     waits = [(delivery, max(0, due_steady_ms(stored, delivery) - steady_ms)) for delivery in unrefused]
-    waits.sort(key=lambda pair: (pair[1], *_rank(pair[0])), reverse=True)
+    waits.sort(key=lambda pair: (pair[1], *_make_sort_key(pair[0])), reverse=True)
     return {delivery.channel: (delivery, wait_ms) for delivery, wait_ms in waits}
 
 
@@ -160,7 +166,7 @@ def retry(draft: Draft, names: Sequence[str], channel: str, *, by: str) -> list[
 
 
 def drop(draft: Draft, names: Sequence[str], channel: str, *, by: str) -> list[Delivery]:
-    """Forgets dead letters. Raises NotFound, InvalidArgument, Conflict."""
+    """Deletes dead letters from the outbox, and returns them. Raises NotFound, InvalidArgument or Conflict."""
     named = _find_deliveries(draft, names, channel)
     for delivery in (delivery for delivery in named if names and not delivery.dead):
         raise Conflict(
@@ -203,12 +209,15 @@ def failed_channels(deliveries: Collection[Delivery], *, above: float) -> Condit
     )
 
 
-def _rank(delivery: Delivery) -> tuple[int, ...]:
+def _make_sort_key(delivery: Delivery) -> tuple[int, ...]:
     return delivery.dead, -delivery.severity, delivery.attempts, delivery.number
 
 
 def _resolve_late_trigger(draft: Draft, tried: Delivery, message: Notification) -> None:
-    """Queues the resolution again, in case a deposed leader's trigger arrived after its successor's resolution."""
+    """Queues another resolution if a trigger was sent for an incident that is already closed.
+
+    A deposed leader's trigger may have reached the vendor after the new leader's resolution.
+    """
     is_open = any(incident.dedup_key == tried.dedup_key for incident in draft.incidents.values())
     waiting = any(queued.stream == tried.stream and not queued.dead for queued in draft.deliveries.values())
     if tried.action is Action.TRIGGER and not is_open and not waiting:
@@ -243,7 +252,10 @@ def _expand_to_streams(draft: Draft, chosen: Iterable[Delivery]) -> list[Deliver
 
 
 def dedup_key(cluster_id: str, rule: str, number: int = 0) -> str:
-    """Names an incident. It is the same on every node, and differs between clusters that share a channel."""
+    """Returns an incident's deduplication key.
+
+    The key is the same on every node, and differs between clusters that share a channel.
+    """
     return f"dwd-{cluster_id[:8]}-{rule}" + (f"-{number}" if number else "")
 
 

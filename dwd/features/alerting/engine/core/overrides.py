@@ -45,7 +45,10 @@ def rule_named(shipped: Mapping[str, Rule], name: str) -> Rule:
 
 
 def tune(draft: Draft, rule: Rule, change: RuleOverride, *, reset: bool) -> None:
-    """Merges `change` into the rule's override, or replaces the override with `reset`. Raises InvalidArgument."""
+    """Merges `change` into the rule's override. If `reset` is true, `change` replaces the override instead.
+
+    Raises InvalidArgument.
+    """
     if not all(0 <= (seconds or 0) <= SECONDS_MAX for seconds in (change.for_seconds, change.clear_seconds)):
         raise InvalidArgument(
             "alert.tuning", "rule durations must be between 0 and 7 days", hint="specify a shorter duration"

@@ -15,7 +15,7 @@ from dwd.features.alerting.engine.core.outbox import FAILED_RULE
 from dwd.features.alerting.engine.core.values import Alert, Policy, Step
 
 ALL = "*"
-"""Stands for every channel that takes the alert by its own severities and matchers."""
+"""The wildcard channel name. It selects every channel whose own severities and matchers accept the alert."""
 BUILT_IN = Policy(name="default", steps=(Step(channels=(ALL,)),), remind_seconds=4 * 3600)
 POLICIES_MAX = 32
 PARTS_MAX = 16
@@ -37,7 +37,10 @@ def policy_for(alert: Alert, ordered: Sequence[Policy]) -> Policy:
 
 
 def route(policy: Policy, alert: Alert, channels: Sequence[Channel], waited_ms: int | None = None) -> tuple[str, ...]:
-    """Returns the channels of the steps that are due after `waited_ms`, or of all steps."""
+    """Returns the channels to notify once an incident is `waited_ms` old.
+
+    If `waited_ms` is None, returns the channels of all escalation steps.
+    """
     labels = alert.all_labels()
     due = [step for step in policy.steps if waited_ms is None or step.after_seconds * 1000 <= waited_ms]
     names = {name for step in due for name in step.channels}

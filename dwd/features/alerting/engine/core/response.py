@@ -9,7 +9,7 @@ from dwd.features.alerting.engine.core.values import Alert
 
 @dataclass(slots=True, kw_only=True)
 class ResponseTimes:
-    """Sums over resolved alerts."""
+    """Accumulates the acknowledgment and resolution times of resolved alerts."""
 
     alerts: int = 0
     acknowledged: int = 0

@@ -14,7 +14,10 @@ from dwd.features.alerting.engine.core.values import Alert
 
 
 def run_round(draft: Draft, config: AlertContext, results: Sequence[RuleResult]) -> Work[bool]:
-    """Applies the results, and returns whether all fit in the draft. If not, repeat at once with the same results."""
+    """Applies rule results to the draft, and returns whether all changes fit within its size limit.
+
+    If they did not fit, run another round at once with the same results.
+    """
     rules = effective_rules(config.rules, draft.tunings)
     outbox.remove_obsolete(draft, {channel.name for channel in config.channels})
     silences.forget_ended(draft)

@@ -26,7 +26,7 @@ ENDED_KEPT_MS = DAY_MS
 
 
 class Muter:
-    """Tells what mutes an alert at one moment."""
+    """Determines which silence or inhibiting alert mutes an alert at a given moment."""
 
     def __init__(
         self, alerts: Iterable[Alert], silences: Iterable[Silence], rules: Mapping[str, Rule], unix_ms: int
@@ -37,7 +37,11 @@ class Muter:
             if alert.state is not State.PENDING and alert.rule in rules:
                 fired.setdefault(alert.rule, []).append(alert)
         self._inhibitors: dict[str, list[tuple[tuple[str, ...], dict[tuple[str, ...], Alert]]]] = {}
-        """By the rule that is muted: the labels that must be equal, and the first alert with each of their values."""
+        """Maps each muted rule's name to its inhibitions.
+
+        Each inhibition is a pair: the label names that must match, and a map from their values to the first inhibiting
+        alert.
+        """
         for name, rule_alerts in fired.items():
             inhibits = rules[name].inhibits
             firsts = {
@@ -61,7 +65,7 @@ class Muter:
 
 
 def maintenance_silences(topology: Topology) -> tuple[Silence, ...]:
-    """Returns the maintenance of each node as a silence of the alerts about it."""
+    """Returns a silence for each node in maintenance, which mutes the alerts about that node."""
     return tuple(
         Silence(
             matchers=(Matcher(label="node", operator="=", value=row.name),),

@@ -32,7 +32,7 @@ EXPLANATION_CHARACTERS_MAX = 300
 EXPLAIN_MS = 5 * 60 * 1000
 """The minimum interval between updates to a fired alert's value and explanation."""
 EXPLAIN_PENDING_MS = 20 * 1000
-"""Replaces EXPLAIN_MS for pending alerts. Most are pending for less than that, and would never be updated."""
+"""The update interval for pending alerts. Most are pending for less than EXPLAIN_MS, so they need a shorter one."""
 ALERT_BYTES = 560
 """The size of an alert's record without its texts."""
 PIECE = 100
@@ -84,7 +84,10 @@ def retire(draft: Draft, own: Iterable[Alert], rules: Mapping[str, Rule]) -> Wor
 def acknowledge(
     draft: Draft, names: Sequence[str], rules: Mapping[str, Rule], *, by: str, comment: str
 ) -> Work[list[Alert]]:
-    """Acknowledges the named alerts that are firing, and returns all named. Raises like `find_open_alerts`."""
+    """Acknowledges the named alerts that are firing. Returns every named alert, whether or not it changed.
+
+    Raises the same errors as `find_open_alerts`.
+    """
     chosen, comment = find_open_alerts(draft, names, rules), checked_comment(comment)
     changed = (
         replace(
@@ -105,7 +108,7 @@ def acknowledge(
 def resolve(
     draft: Draft, names: Sequence[str], rules: Mapping[str, Rule], *, by: str, comment: str
 ) -> Work[list[Alert]]:
-    """Ends alerts by hand, and returns them. Raises as `find_open_alerts` does."""
+    """Resolves alerts at an operator's request, and returns them. Raises the same errors as `find_open_alerts`."""
     chosen, comment = find_open_alerts(draft, names, rules), checked_comment(comment)
     changed = (
         replace(_mark_resolved(draft, alert), resolved_by=by, comment=comment or alert.comment) for alert in chosen
@@ -120,7 +123,10 @@ def resolve(
 
 
 def find_open_alerts(draft: Draft, names: Sequence[str], rules: Mapping[str, Rule]) -> list[Alert]:
-    """Returns the open alerts with these ids, or of these rules. Raises NotFound, Conflict, InvalidArgument."""
+    """Returns the open alerts that `names` selects. Each name is an alert ID or a rule name.
+
+    Raises NotFound, Conflict or InvalidArgument.
+    """
     if not 0 < len(names) <= ALERTS_PER_RULE_MAX:
         raise InvalidArgument("alert.ids", "name 1 to 1,000 alerts", hint="see `dwctl alert list`")
     fired = {alert.number: alert for alert in draft.alerts.values() if alert.number}

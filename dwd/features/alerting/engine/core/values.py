@@ -39,7 +39,7 @@ class Head:
     """The fencing token of the evaluating leader. No other leader may submit results."""
     offset_ms: int = 0
     steady_ms: int = 0
-    """The time of the last change. Steady time never goes back behind it."""
+    """The steady time of the last change. Steady time never drops below this value."""
     numbers: Mapping[str, int] = field(default_factory=dict)
     """The last number assigned to each kind of record."""
     holds: Mapping[str, int] = field(default_factory=dict)
@@ -50,7 +50,7 @@ class Head:
 
 @frozen
 class Alert:
-    """One rule's condition, holding for one set of labels. It gets its number when it fires."""
+    """An alert: a rule whose condition is true for one set of labels. `number` is assigned when the alert fires."""
 
     rule: str
     labels: Labels
@@ -63,7 +63,7 @@ class Alert:
     since_steady_ms: int = 0
     explained_steady_ms: int = 0
     clear_steady_ms: int | None = None
-    """Since when its condition has not held."""
+    """The steady time at which the alert's condition became false, or None."""
     fired_unix_ms: int = 0
     fired_steady_ms: int = 0
     acknowledged_unix_ms: int = 0
@@ -83,7 +83,7 @@ class Alert:
         return f"a{self.number}" if self.number else ""
 
     def all_labels(self) -> dict[str, str]:
-        """Returns what matchers see."""
+        """Returns the labels that matchers test: the alert's own labels, plus "rule" and "severity"."""
         return {**dict(self.labels), "rule": self.rule, "severity": self.severity.name.lower()}
 
 
@@ -134,7 +134,7 @@ class Delivery:
     queued_unix_ms: int
     attempts: int = 0
     due_steady_ms: int = 0
-    """For a dead letter, 0 means that it was refused and is not tried again."""
+    """The steady time of the next attempt. For a dead letter, 0 means that it was refused and is not retried."""
     error: str = ""
     dead: bool = False
 
