@@ -1,6 +1,7 @@
-"""Checks the sandbox of each node's last SQL worker. It loads no other part of SQL.
+"""Checks the sandbox of each node's most recent SQL worker. This module imports no other part of the SQL feature.
 
-Protections overlap, and `dwd.service` never has some of them. A risk is reported only if no protection covers it.
+Protections overlap, and some are never available under the systemd unit `dwd.service`. A risk is reported only if no
+protection covers it.
 """
 
 from __future__ import annotations

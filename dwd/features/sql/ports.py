@@ -52,7 +52,10 @@ class Queries(Protocol):
     """The query service, as the APIs see it."""
 
     def run(self, requester: Requester, statement: Statement) -> Answer:
-        """Runs a statement within the limits, and records it. Raises a DwError with a SQLSTATE, also after rows."""
+        """Runs a statement within the limits, and records it.
+
+        Raises a DwError with a SQLSTATE, possibly after some rows were returned.
+        """
         ...
 
 
@@ -72,7 +75,7 @@ class Tables(Protocol):
     """The system tables that one query reads, with its caller's rights."""
 
     def scan(self, request: bytes) -> AsyncIterator[bytes]:
-        """Returns pages of rows. The engine passes the request and the pages on unread."""
+        """Returns pages of rows. The engine forwards the request and the pages without decoding them."""
         ...
 
 

@@ -77,9 +77,10 @@ class Execution:
 
     def start(self, judge: Judge) -> None:
         _ = self._tasks.spawn(self._run_protocol(judge), name="line")
-        _ = self._tasks.spawn(self._watch(), name="watch")
+        _ = self._tasks.spawn(self._enforce_limits(), name="watch")
 
     async def parts(self) -> AsyncGenerator[Part, None]:
+        """Yields the parts of the result, ending with the summary. Raises the query's error if the query fails."""
         while True:
             part = await self._parts.get()
             if isinstance(part, BaseException):
@@ -91,6 +92,7 @@ class Execution:
                 return
 
     def end(self, outcome: Summary | BaseException) -> None:
+        """Ends the query with a summary or an error, and kills the worker if it was used. Later calls do nothing."""
         if not self._ended:
             self._ended = True
             if self.engaged:
@@ -161,7 +163,7 @@ class Execution:
             _log.warning("query process exited before completing its result")
         return Failure.WORKER_LOST.error("the query process exited unexpectedly")
 
-    async def _watch(self) -> None:
+    async def _enforce_limits(self) -> None:
         limits, reported_at = self.limits, self._began
         while not self._ended:
             now = self._clock.monotonic()

@@ -35,7 +35,7 @@ SPARES = 2
 START_SECONDS = 30.0
 """A template process that takes this long to fork a worker is considered hung, and is replaced."""
 KEPT_FREE_BYTES = 2 * GIB
-"""Spills leave this much of their disk free, because it also holds the node's metadata."""
+"""The disk space that spill files must leave free, because the same disk holds the node's metadata."""
 
 _log = structlog.get_logger("dwd.sql")
 
@@ -78,13 +78,13 @@ class WorkerPool:
             ),
         )
         with ExitStack() as stack:
-            stack.callback(self._retire_when_idle)
+            stack.callback(self._stop_template_when_idle)
             template, worker = self._take()
             run = Execution(
                 worker, order, SourceServer(sources, limits.scanned_bytes), self._clock, partial(template.end, worker)
             )
             self._runs.add(run)
-            stack.callback(self._forget, run)
+            stack.callback(self._unregister_run, run)
             stack.callback(self._release_worker, template, worker, run)
             try:
                 run.start(judge)
@@ -98,7 +98,7 @@ class WorkerPool:
         self._closed = True
         for run in self._runs:
             run.end(shutting_down_error())
-        self._retire()
+        self._stop_template()
         if self._retiring:
             await asyncio.wait(self._retiring)
         await self._tasks.close()
@@ -112,6 +112,7 @@ class WorkerPool:
         return 0
 
     def _take(self) -> tuple[Template, Worker]:
+        """Returns the template process and an unused worker. Replaces the template first if it is dead or hung."""
         if self._closed:
             raise shutting_down_error()
         if self._idle is not None:
@@ -121,7 +122,7 @@ class WorkerPool:
         if hangs:
             _log.warning("replacing the unresponsive process that forks query processes")
         if self._template is not None and (hangs or not self._template.alive):
-            self._retire()
+            self._stop_template()
         try:
             template = self._template = self._template or Template(self._directory, low_priority=self._low_priority)
             while self._spares and self._spares[0].line.hung_up:
@@ -145,7 +146,7 @@ class WorkerPool:
         else:
             self._spares.appendleft(worker)
 
-    def _forget(self, run: Execution) -> None:
+    def _unregister_run(self, run: Execution) -> None:
         self._runs.remove(run)
         if run.ready is not None and run.ready.protections != self.protections:
             self.protections = run.ready.protections
@@ -154,13 +155,13 @@ class WorkerPool:
                 "queries run in a sandbox", has=" ".join(sorted(self.protections)), lacks=" ".join(sorted(missing))
             )
 
-    def _retire_when_idle(self) -> None:
+    def _stop_template_when_idle(self) -> None:
         if self._template is not None and not self._template.alive:
-            self._retire()
+            self._stop_template()
         elif not self._runs and self._template is not None:
-            self._idle = asyncio.get_running_loop().call_later(self._idle_seconds, self._retire)
+            self._idle = asyncio.get_running_loop().call_later(self._idle_seconds, self._stop_template)
 
-    def _retire(self) -> None:
+    def _stop_template(self) -> None:
         if self._idle is not None:
             self._idle.cancel()
         template, self._template = self._template, None

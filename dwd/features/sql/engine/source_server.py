@@ -35,7 +35,7 @@ class SourceServer:
                 request = await lane.receive(LANE_BYTES_MAX)
             except HungUp:
                 return
-            await self._answer(request, lane)
+            await self._serve_request(request, lane)
 
     async def close(self) -> None:
         """Ends the unfinished scans. Call it only when no socket is being served."""
@@ -44,14 +44,14 @@ class SourceServer:
             if isinstance(pages, AsyncGenerator):
                 await pages.aclose()
 
-    async def _answer(self, question: Frame, lane: Channel) -> None:
+    async def _serve_request(self, question: Frame, lane: Channel) -> None:
         if question.kind is Kind.READ:
             await lane.send(Kind.REPLY, await self._read(question.payload))
         elif question.kind is Kind.FIND:
             reply = Found(files=await self._sources.files.find(decode_text(question.payload)))
             await lane.send(Kind.REPLY, await asyncio.to_thread(to_json, reply))
         elif question.kind is Kind.SCAN:
-            await lane.send(Kind.REPLY, number=self._open(question.payload))
+            await lane.send(Kind.REPLY, number=self._open_scan(question.payload))
         elif (page := await self._read_next_page(question.number)) is None:
             await lane.send(Kind.EXHAUSTED)
         else:
@@ -65,7 +65,7 @@ class SourceServer:
             raise protocol_violation()
         return self._charge_bytes(await self._sources.files.read(decode_text(payload[RANGE.size :]), offset, length))
 
-    def _open(self, request: bytes) -> int:
+    def _open_scan(self, request: bytes) -> int:
         if len(self._scans) >= OPEN_SCANS_MAX:
             raise Failure.TOO_COMPLEX.error(
                 f"the query reads system tables in more than {OPEN_SCANS_MAX} places at once",

@@ -43,7 +43,7 @@ class Template:
     """
 
     def __init__(self, directory: Path, *, low_priority: bool) -> None:
-        """Raises OSError if no process can be started."""
+        """Starts the template process. Raises OSError if it cannot be started."""
         self._numbers = itertools.count(1)
         self._directory = directory
         with ExitStack() as failing:

@@ -42,15 +42,17 @@ class ObjectAccess:
 
     @asynccontextmanager
     async def open_listing(self, requester: Requester, glob: Glob) -> AsyncIterator[AsyncGenerator[ListPage, None]]:
-        """Yields the pages of keys that may match. They are audited as one request when the context exits."""
+        """Yields the pages of keys that may match `glob`. The whole listing is audited as one request on exit."""
         async with self.middleware.wrap_request(
             _build_request(requester, LIST_FILES, Effect.LIST, glob.bucket, glob.prefix)
         ):
             requester.require(Need.LOOK, glob.bucket, glob.prefix)
             yield self._list_pages(requester, glob)
-        requester.register_access((LIST_FILES, glob.bucket, glob.prefix), partial(self._list_again, requester, glob))
+        requester.register_access(
+            (LIST_FILES, glob.bucket, glob.prefix), partial(self._reauthorize_listing, requester, glob)
+        )
 
-    async def _list_again(self, requester: Requester, glob: Glob) -> None:
+    async def _reauthorize_listing(self, requester: Requester, glob: Glob) -> None:
         await self.middleware.admit(_build_request(requester, LIST_FILES, Effect.LIST, glob.bucket, glob.prefix))
         caller = caller_of(requester, self.clock, listing_parameters(glob))
         await self.objects.bucket(caller, glob.bucket, action=Action.LIST_BUCKET, deadline=self._new_deadline())
@@ -138,7 +140,7 @@ def caller_of(requester: Requester, clock: Clock, parameters: Mapping[str, str] 
 
 
 def listing_parameters(glob: Glob) -> Mapping[str, str]:
-    """Returns what an S3 client would send for the same listing."""
+    """Returns the query parameters that an S3 client would send to list the keys for `glob`."""
     return {"prefix": glob.prefix} if glob.deep else {"prefix": glob.prefix, "delimiter": "/"}
 
 

@@ -34,7 +34,7 @@ FILES_MAX = 10_000
 LISTED_MAX = 250_000
 """The most keys and folders that one query may list, whether or not they match."""
 OPEN_MAX = 32
-"""The maximum number of files that a query keeps open. Each holds the rows of up to a thousand blocks."""
+"""The maximum number of files that a query keeps open. Each open file holds metadata for up to a thousand blocks."""
 JUDGED_SECONDS = 1.0
 MATCH_STEPS_A_PIECE = 2_000
 _KEY_STEPS = 10
@@ -62,7 +62,7 @@ class _Matches:
 
     files: list[ObjectInfo] = field(default_factory=list)
     empty: list[ObjectInfo] = field(default_factory=list)
-    """The first object of zero bytes."""
+    """Holds the first matching object of zero bytes, if there is one."""
     hidden: bool = False
     """Whether any objects were skipped because their names are hidden."""
 

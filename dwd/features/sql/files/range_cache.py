@@ -1,6 +1,7 @@
 """Caches the ranges that queries have read recently, so that the next query on the same files reads no disk.
 
-Hazard: it contains the plaintext of all callers. Read it only for a caller who has just opened that exact version.
+Hazard: the cache holds every caller's plaintext. Read an entry only for a caller who has just opened that exact object
+version.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from dwd.runtime.files import Buffer
 UNUSED_SECONDS = 60.0
 PINNED_RATIO_MAX = 1.5
 ENTRY_BYTES = 2_048
-"""The overhead of an entry with the longest key. Counting it bounds the number of tiny ranges."""
+"""The memory overhead of a cache entry with the longest key. Charging it per entry bounds the number of tiny ranges."""
 
 
 def compact(pieces: Sequence[Buffer]) -> Buffer:

@@ -34,7 +34,7 @@ PASSING_ON_SECONDS = 0.000_5
 WORK_SECONDS_MAX = 0.05
 """Caps the work time used for pacing. A slower piece waited for a disk or remote tier, and needs no longer pause."""
 QUERY_ACTIONS = "sql:"
-"""The prefix of the actions of queries. Queries do not throttle each other."""
+"""The prefix of action names in requests made by queries. Such requests do not throttle other queries."""
 
 
 class ReadThrottle:
@@ -50,8 +50,8 @@ class ReadThrottle:
     async def take_turn(self, wanted: int, *, query: Hashable) -> AsyncIterator[int]:
         """Waits for the query's turn, and yields how many bytes it may read within the context. Raises Busy."""
         self._read_at = now = self._clock.monotonic()
-        if self._observe not in self._middleware.observers:
-            self._middleware.observers = [*self._middleware.observers, self._observe]
+        if self._count_client_request not in self._middleware.observers:
+            self._middleware.observers = [*self._middleware.observers, self._count_client_request]
         throttled = now < self._yields_until
         share = ROOM_BYTES if throttled else wanted
         async with self._room.hold(share, deadline=now + STEP_SECONDS, line=query, lend_after=LEND_SECONDS):
@@ -61,11 +61,11 @@ class ReadThrottle:
                 work = min(self._clock.monotonic() - began + PASSING_ON_SECONDS, WORK_SECONDS_MAX)
                 await asyncio.sleep(self._pacer.pause_after(work))
 
-    def _observe(self, request: Request) -> None:
+    def _count_client_request(self, request: Request) -> None:
         now = self._clock.monotonic()
         if now - self._read_at > AHEAD_SECONDS_MAX:  # a new list: the middleware is iterating the old one
             self._middleware.observers = [
-                observer for observer in self._middleware.observers if observer != self._observe
+                observer for observer in self._middleware.observers if observer != self._count_client_request
             ]
         elif request.effect in OF_OBJECTS and not request.action.startswith(QUERY_ACTIONS):
             seconds = SECONDS_A_REQUEST * request.count

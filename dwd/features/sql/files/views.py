@@ -228,7 +228,10 @@ class Views:
         )
 
     async def _is_allowed(self, requester: Requester, need: Need, glob: Glob, *, every: bool = False) -> bool:
-        """Checks access to the pattern's prefix as a key or, with `every`, to all keys below it. Reads no object."""
+        """Returns whether the requester may list or read the pattern's prefix, treated as a key.
+
+        With `every`, the requester must also be allowed to read all keys below the prefix. No object is read.
+        """
         if self._meta.view.bucket(glob.bucket) is None:  # asking would go to control's leader, for every query
             return requester.role is not None and need is Need.LOOK
         listing = need is Need.LOOK

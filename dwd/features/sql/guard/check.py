@@ -84,7 +84,10 @@ def check(statement: Statement, catalogue: Catalogue, vocabulary: Vocabulary = _
 
 
 def normalize_whitespace(text: str, found: Sequence[Token]) -> Iterator[Edit]:
-    """Yields edits that leave only plain white space between tokens. Raises a DwError where that is not enough."""
+    """Yields edits that leave only plain white space between tokens.
+
+    Raises a DwError if DuckDB would still alter a Unicode space inside a string or name.
+    """
     if not _SPACE.search(text):
         return
     misled = False
@@ -151,7 +154,10 @@ def _normalize_parameters(uses: Sequence[Node]) -> tuple[str, ...]:
 
 
 def _replace_schemas(query_tokens: Sequence[Token], paths: Collection[Path]) -> Iterator[Edit]:
-    """Yields edits that replace a dialect's schema with DuckDB's. An unqualified name could match a WITH query."""
+    """Yields edits that replace another dialect's schema name with DuckDB's.
+
+    The schema cannot simply be removed, because an unqualified table name could match a WITH query.
+    """
     lengths = {2 * len(path) - 1 for path in paths}
     for index, token in enumerate(query_tokens):
         for length in lengths if token.name and query_tokens[index - 1].word != "." else ():
@@ -162,7 +168,7 @@ def _replace_schemas(query_tokens: Sequence[Token], paths: Collection[Path]) -> 
 
 
 def _recheck(checked: Checked, vocabulary: Vocabulary) -> Checked:
-    """Checks the edited text again, so that no mistake in an edit goes unseen. Drops values that it no longer needs."""
+    """Checks the edited text again to catch faulty edits. Drops the values of parameters that the edits removed."""
     stand_ins = tuple(View(name=read.name, pattern="", format="") for read in checked.reads)
     catalogue = Catalogue(tables=checked.tables, views=(*checked.views, *stand_ins))
     names = Names(parse(checked.text, checked.position), catalogue, vocabulary, checked.position)

@@ -17,7 +17,7 @@ Node: TypeAlias = dict[str, Any]
 
 @frozen
 class Vocabulary:
-    """The names that a dialect adds to those of the catalogue. All are in lower case."""
+    """The names that a SQL dialect adds to the catalog's names. All are in lower case."""
 
     qualifiers: frozenset[tuple[str, ...]] = frozenset()
     """The allowed qualifiers of a table or view, such as ("public",). The guard rewrites them to "main"."""
@@ -46,7 +46,7 @@ class Checked:
     """A validated read-only query and everything that it references."""
 
     text: str
-    """What DuckDB runs: the caller's own text with `edits`. It is never shown to the caller."""
+    """The SQL that DuckDB runs: the caller's text with `edits` applied. It is never shown to the caller."""
     values: Mapping[str, Value] = field(repr=False)
     """The values that `text` needs, by name. For DESCRIBE, a value that was not given is None."""
     parameters: tuple[str, ...]
@@ -59,7 +59,7 @@ class Checked:
     views: tuple[View, ...]
     reads: tuple[Read, ...]
     relations: frozenset[tuple[str, ...]]
-    """The tables of the vocabulary that the query names."""
+    """The dialect's extra tables, from `Vocabulary.relations`, that the query refers to."""
     edits: tuple[Edit, ...]
     """The edits are in the order of the text, and do not overlap."""
 

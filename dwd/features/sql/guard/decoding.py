@@ -1,4 +1,4 @@
-"""Decodes what injection payloads use to evade filters: URL, HTML, escapes, homoglyphs, hex and base64."""
+"""Undoes the encodings with which injection payloads evade filters: URL, HTML, escapes, homoglyphs, hex and base64."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ from dwd.features.sql.guard.tokens import Kind, Token, tokenize
 NESTING_MAX = 100
 SQLGLOT_TOKENS_MAX = 10_000
 SQLGLOT_NODES_MAX = 10_000
-"""Discarded nodes count too, so this also limits sqlglot's backtracking."""
+"""The most syntax nodes that sqlglot may create. Discarded nodes count too, so this also limits backtracking."""
 
 _QUERIES = frozenset({"select", "with", "from", "values", "table", "describe", "desc", "summarize", "pivot", "unpivot"})
 _WRITES = frozenset(
@@ -54,7 +54,7 @@ logging.getLogger("sqlglot").disabled = True
 
 @frozen
 class BareQuery:
-    """A statement of a kind that may run."""
+    """A statement whose type is allowed, with the edits that reduce it to a plain query."""
 
     tokens: Sequence[Token]
     """The query's remaining tokens, without comments."""

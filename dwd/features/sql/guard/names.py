@@ -1,7 +1,8 @@
-"""Checks every table and function that DuckDB's tree names, and collects the sources of a query.
+"""Checks every table and function in DuckDB's syntax tree, and collects the sources of a query.
 
-Hazard: a name mistaken for a WITH query here, but looked up in the catalogue by DuckDB, would go unchecked. So a
-WITH query is visible exactly where DuckDB sees it: after its definition, and in the recursive half of itself.
+Hazard: if this module took a name for a WITH query while DuckDB took it for a table, that table would go unchecked.
+This module therefore follows DuckDB's scoping exactly. A WITH query is visible after its definition, and in its own
+recursive part.
 """
 
 from __future__ import annotations
@@ -48,9 +49,11 @@ class Names:
         while waiting:
             field, node, visible = waiting.pop()
             self._visit(field, node, visible)
-            waiting += reversed(list(self._scope_children(node, visible)))
+            waiting += reversed(list(self._iter_children_with_scope(node, visible)))
 
-    def _scope_children(self, node: Node, visible: frozenset[Path]) -> Iterator[tuple[str, Node, frozenset[Path]]]:
+    def _iter_children_with_scope(
+        self, node: Node, visible: frozenset[Path]
+    ) -> Iterator[tuple[str, Node, frozenset[Path]]]:
         for entry in node.get("cte_map", {}).get("map", ()):
             self._with_queries += 1
             if self._with_queries > WITH_QUERIES_MAX:
@@ -103,9 +106,9 @@ class Names:
         elif not qualifier and node.get("table_name", "").startswith(SCHEMES):
             self.urls.append(node)
         else:
-            raise self._unknown(node, visible)
+            raise self._unknown_table_error(node, visible)
 
-    def _unknown(self, node: Node, visible: frozenset[Path]) -> DwError:
+    def _unknown_table_error(self, node: Node, visible: frozenset[Path]) -> DwError:
         name = _path(node)[-1][:200]
         written = ".".join(node.get("qualified_name", {}).get("path", ()))[:200]
         close = difflib.get_close_matches(name, [*self._known, *(path[-1] for path in visible)], n=1)

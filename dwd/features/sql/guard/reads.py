@@ -20,7 +20,7 @@ PATTERNS_MAX = 1000
 URL_READ = "url#"
 """The name prefix of reads that are written as URLs."""
 _BEFORE_A_BARE_TABLE = frozenset({"desc", "describe", "show", "summarize", "table"})
-"""DuckDB's tree has no position for a table that follows one of these words, and it can have no alias."""
+"""Keywords after which a table can have no alias. DuckDB's tree gives no position for such a table."""
 _STEM = re.compile(r"/([\w -]{1,200})\.[^/]*\Z")
 _TYPE_NAMES: Mapping[type, tuple[str, ...]] = {
     str: ("text", "varchar"),
@@ -111,7 +111,10 @@ def _split_argument(argument: Node) -> tuple[str, Node]:
 
 
 def _has_type(value: Value, kind: Node) -> bool:
-    """Tells whether a cast would change nothing. SQLAlchemy adds such casts to parameters."""
+    """Returns whether `value` already has the type `kind`, so that a cast would change nothing.
+
+    SQLAlchemy adds such casts to parameters.
+    """
     name, details = fold_case(kind.get("type_name", "")), kind.get("children", ())
     if isinstance(value, tuple):
         return name == "list" and len(details) == 1 and all(_has_type(item, details[0]) for item in value)

@@ -1,7 +1,8 @@
 """Defines SQL injection signatures. `dwd.features.sql.guard.skeletons` explains the uppercase symbols.
 
-RE2 matches them, so time is linear in the length of any input. The functions of other databases are here too: they do
-nothing in DuckDB, and so only a scanner calls them.
+RE2 matches the signatures, so the time is linear in the length of any input. Functions of other databases are included.
+They do nothing in DuckDB, so only an attack scanner calls them.
+
 Source: OWASP Web Security Testing Guide, "Testing for SQL Injection".
 """
 
@@ -167,7 +168,7 @@ IDIOMS = re2.compile(
 """Parts of legitimate queries that would look like attacks."""
 READS_CATALOGUE = re2.compile(rf" (?:{_CATALOGUE}|pg_\w+ )")
 FIRST_CLAUSE = re2.compile(r" (?:where|having|order by|group by|limit|offset) ")
-"""Matches the clauses in which applications insert values. Text before the first is the application's own."""
+"""Matches the clauses in which applications insert values. Text before the first match is the application's own."""
 
 BREAKS_OUT = re2.compile(
     rf"^ (?:\w+ )?{_CLOSE}(?:as \w+ |in boolean mode \) )?"

@@ -86,7 +86,7 @@ class Skeleton:
 
 
 def skeleton_of(text: str, tokens_max: int | None = None) -> Skeleton:
-    """Returns the skeleton of a text, or of its first tokens."""
+    """Normalizes SQL text into a `Skeleton`. With `tokens_max`, only that many leading tokens are read."""
     text, versioned = _MYSQL_COMMENT.subn(r" \1 ", text)
     text = _SPLIT_WORDS.sub(_rejoin_keywords, text)
     code: list[Token] = []
@@ -108,7 +108,7 @@ def skeleton_of(text: str, tokens_max: int | None = None) -> Skeleton:
         last = token.end
         tight += touches and comment.endswith("*/") and " " not in comment and text[last : last + 1] not in " ,)\r\n"
     symbols = list(_to_symbols(code))
-    if cut and tokens_max is None and _cuts_nothing(text, code, symbols):
+    if cut and tokens_max is None and _ends_in_harmless_comment(text, code, symbols):
         cut = False
     return Skeleton(
         text=" ".join(["", *symbols, *(["CUT"] if cut or swallows else []), ""]),
@@ -119,7 +119,7 @@ def skeleton_of(text: str, tokens_max: int | None = None) -> Skeleton:
     )
 
 
-def _cuts_nothing(text: str, code: Sequence[Token], symbols: Sequence[str]) -> bool:
+def _ends_in_harmless_comment(text: str, code: Sequence[Token], symbols: Sequence[str]) -> bool:
     """Returns whether a multiline query ends in 1=1 and an empty comment, which is typical of manual edits."""
     if "\n" not in text or next((symbol for symbol in reversed(symbols) if symbol not in ");"), "") not in (
         "TRUE",
@@ -174,24 +174,29 @@ def _to_symbol(token: Token) -> str:
 
 
 def _fold_comparison(code: Sequence[Token], index: int) -> tuple[str, int] | None:
-    """Folds a whole condition that compares two literals, or a name with itself."""
+    """Reduces a condition that compares two literals, or a name with itself, to skeleton symbols.
+
+    Returns the symbols and the number of tokens consumed, or None if no such condition starts at `index`.
+    """
     if index + 2 >= len(code) or (compare := _COMPARE.get(code[index + 1].word)) is None:
         return None
     left, sign, right = code[index : index + 3]
-    if (index and code[index - 1].word not in _BEFORE_CONDITION) or _word(code, index + 3) in _GOES_ON:
+    if (index and code[index - 1].word not in _BEFORE_CONDITION) or _word_at(code, index + 3) in _GOES_ON:
         return None
     if left.name and left.name == right.name:
-        if left.kind is Kind.QUOTED and _classify(left, sign, right) == "PROBE":  # a string, to other databases
+        if (
+            left.kind is Kind.QUOTED and _classify_comparison(left, sign, right) == "PROBE"
+        ):  # a string, to other databases
             return "PROBE", 3
         return "SAME" if compare(0, 0) else "OTHER", 3
     if not (_is_literal(left) and _is_literal(right)):
         return None
-    verdict = _classify(left, sign, right)
+    verdict = _classify_comparison(left, sign, right)
     filler = verdict in ("TRUE", "FALSE") and (left.text, right.text) != ("0", "0")
     return "S = S" if not filler and _is_template(code, index) else verdict, 3
 
 
-def _classify(left: Token, sign: Token, right: Token) -> str:
+def _classify_comparison(left: Token, sign: Token, right: Token) -> str:
     first, second, compare = _unquote(left), _unquote(right), _COMPARE[sign.word]
     numbers = first.isdecimal() and second.isdecimal()
     holds = compare((len(first), first), (len(second), second)) if numbers else compare(first, second)
@@ -220,17 +225,20 @@ def _is_template(code: Sequence[Token], index: int) -> bool:
         return True
     before = code[max(0, index - _NEAR_TOKENS) : index]
     repeated = any(_is_literal(token) and _unquote(token).strip("%") == left for token in before)
-    bracketed = _word(code, index + 3) == ")" and any(token.word == "(" for token in before)
+    bracketed = _word_at(code, index + 3) == ")" and any(token.word == "(" for token in before)
     return repeated and bracketed and code[index - 1].word == "or"
 
 
 def _fold_encoded(code: Sequence[Token], index: int) -> tuple[str, int] | None:
-    """Folds 0x616263, and char(97) or char(97, 98, 99)."""
+    """Reduces encoded text, such as 0x616263 or char(97, 98, 99), to skeleton symbols.
+
+    Returns the symbols and the number of tokens consumed, or None if no encoded text starts at `index`.
+    """
     token = code[index]
     if token.text == "0" and index + 1 < len(code) and code[index + 1].start == token.end:
         digits = code[index + 1].text
         return ("HEX" if _HEX_TEXT.fullmatch(digits) else "N", 2) if _HEX.fullmatch(digits) else None
-    if token.word not in ("char", "chr", "nchar") or _word(code, index + 1) != "(":
+    if token.word not in ("char", "chr", "nchar") or _word_at(code, index + 1) != "(":
         return None
     for count, position in enumerate(range(index + 2, len(code) - 1, 2), 1):
         if code[position].text not in _LETTER_CODES:
@@ -250,5 +258,5 @@ def _unquote(token: Token) -> str:
     return token.text[1 : -1 if token.closed else None]
 
 
-def _word(code: Sequence[Token], index: int) -> str:
+def _word_at(code: Sequence[Token], index: int) -> str:
     return code[index].word if index < len(code) else ""

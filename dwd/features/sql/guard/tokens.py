@@ -1,6 +1,6 @@
 """Tokenizes SQL by DuckDB's rules in linear time. It never fails, so it also handles malicious fragments.
 
-Hazard: the guard must not rely on this agreeing with DuckDB, whose own parser decides what runs.
+Hazard: the guard must not rely on this tokenizer agreeing with DuckDB, whose own parser decides what runs.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Asks DuckDB's parser what a text means. It is the parser that will run the text, so the two cannot disagree.
+"""Parses SQL with DuckDB's own parser, so that the guard and the engine cannot disagree on what a query means.
 
 The guard has its own connection. It has no data or external access, and gets the text only as a parameter value.
 """

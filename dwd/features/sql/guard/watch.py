@@ -30,7 +30,9 @@ _PROSE_WORDS = 3
 _OTHER_CLOSINGS = re.compile(r"^\w*+(?:`|\]|\$\$|\*/)")
 _PATTERN_END = re.compile(r"""\w*+%['"]""")
 _REQUEST = re.compile(r"(?:https?:)?/[^\s?]*+\?")
-"""Matches a whole URL. A query that compares with one is searching a log for attacks."""
+"""Matches the start of a URL with a query string. SQL that compares a column with such a URL is searching a log for
+attacks.
+"""
 _PLAIN = re.compile(r"[\w./:@-]*+")
 
 
@@ -116,7 +118,10 @@ def _scan_plain_value(text: str) -> set[Technique]:
 
 
 def _simulate_pasting(text: str) -> Iterator[str]:
-    """Yields what a parser would see of the value in the place of a number, and inside each kind of quotes."""
+    """Yields the SQL that a parser would see if the value were pasted into a query.
+
+    The value is tried in place of a number, and then inside each kind of quotes that it could close.
+    """
     yield text.removeprefix("-")
     if "'" in text:
         yield "'" + text

@@ -59,7 +59,7 @@ class Link(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         del exc
-        self._end()
+        self._release_and_cancel()
 
     def pause_writing(self) -> None:
         self._writable.clear()
@@ -94,7 +94,7 @@ class Link(asyncio.Protocol):
         self._transport = secured
 
     async def take(self, find: Callable[[], T | None]) -> T:
-        """Waits until `find` returns a message from the inbox. The connection gate enforces the deadline."""
+        """Waits until `find` returns a message from the inbox. The connection limiter enforces the deadline."""
         while (message := find()) is None:
             await self.wait(None)
         return message
@@ -140,9 +140,9 @@ class Link(asyncio.Protocol):
 
     def abort(self) -> None:
         self._transport.abort()
-        self._end()
+        self._release_and_cancel()
 
-    def _end(self) -> None:
+    def _release_and_cancel(self) -> None:
         self._place.release()
         if self._closing is not None:
             self._closing.cancel()

@@ -24,7 +24,9 @@ from dwd.runtime.threads import start_thread_pool
 
 PLAIN, BOUND = "SCRAM-SHA-256", "SCRAM-SHA-256-PLUS"
 ITERATIONS = 4_096
-"""The least that RFC 7677 allows. A secret has 238 random bits, so more would protect nothing."""
+"""The lowest iteration count that RFC 7677 allows. A secret has 238 random bits, so more iterations would add no
+protection.
+"""
 KEPT_MAX = 1_024
 DERIVATIONS_MAX = 1
 """The number of threads that derive keys."""
@@ -50,7 +52,9 @@ class Exchange:
             raise protocol_error("invalid first SCRAM message, or channel binding mismatch") from None
 
     def signature(self, final: str, keys: Keys) -> str | None:
-        """Returns the server's last message, or None unless the client's proof fits the keys."""
+        """Verifies the client's proof against `keys`. Returns the server's final message, or None if the proof is
+        wrong.
+        """
         server = self._build_server(keys)
         server.get_server_first()
         with suppress(ScramException, ValueError):
@@ -100,7 +104,10 @@ def mechanisms(binding: bytes) -> tuple[str, ...]:
 
 @lru_cache(maxsize=1)
 def channel_binding_of(chain: bytes) -> bytes:
-    """Returns the hash of the server's certificate. It is empty where its signature names no strong hash."""
+    """Returns the hash of the server's certificate, for channel binding.
+
+    Returns empty bytes if the certificate's signature does not use a hash at least as long as SHA-256.
+    """
     with suppress(ValueError, UnsupportedAlgorithm):
         certificate = x509.load_pem_x509_certificate(chain)
         algorithm = certificate.signature_hash_algorithm

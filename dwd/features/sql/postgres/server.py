@@ -69,7 +69,9 @@ class PostgresServer:
             ) from error
 
     async def stop(self, drain_seconds: float = 0.0) -> None:
-        """Ends all sessions with 57P01: idle ones immediately, and busy ones within `drain_seconds`."""
+        """Ends all sessions with SQLSTATE 57P01 (admin shutdown). Idle sessions end immediately, and busy sessions
+        within `drain_seconds`.
+        """
         try:
             await self._listener.close()
             self._draining = True

@@ -120,7 +120,9 @@ class SessionHandler:
                 await running.stop()
 
     def cancel(self) -> None:
-        """Cancels the query that the client is waiting for, or else the next one of the same message."""
+        """Cancels the query that the client is waiting for. If none is running, cancels the next query of the current
+        message.
+        """
         self._cancelled = True
         if self._current is not None:
             self._current.cancel()

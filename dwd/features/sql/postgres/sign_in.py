@@ -43,7 +43,10 @@ class Authenticator:
         self._verifier = scram.Verifier()
 
     async def negotiate_encryption(self, link: Link) -> Startup | CancelRequest:
-        """Answers the requests for encryption. A client may ask once for each kind, and not inside TLS."""
+        """Answers encryption requests, and returns the first other message.
+
+        A client may request TLS and GSSAPI once each, and neither after TLS has started.
+        """
         if link.tls is not None and link.tls.selected_alpn_protocol() != ALPN:
             raise frontend.protocol_error(f"a client that starts with TLS must request the ALPN protocol {ALPN}")
         requested: set[EncryptionRequest] = set()
@@ -60,7 +63,11 @@ class Authenticator:
                 await link.send(backend.DECLINE)
 
     async def sign_in(self, link: Link, startup: Startup) -> SignedInClient:
-        """Authenticates the client. The method depends only on the user name's format, so it reveals nothing."""
+        """Authenticates the client.
+
+        The authentication method depends only on the user name's format, so it does not reveal whether the account
+        exists.
+        """
         if link.tls is None and not self._options.tls_proxy and not is_loopback(link.address):
             raise Failure.TLS_NEEDED.error("remote clients must connect with TLS")
         unknown = [name for name in startup.parameters if name.startswith("_pq_.")]
@@ -78,7 +85,9 @@ class Authenticator:
             # A longer name is neither a key nor the id of a token. It may be a secret in the wrong place.
             credential=user if len(user) <= ID_CHARS else "",
         )
-        proof = await (_ask_token(link) if user.startswith(PREFIX) else self._ask_scram(link, request.credential))
+        proof = await (
+            _prompt_for_token(link) if user.startswith(PREFIX) else self._run_scram_exchange(link, request.credential)
+        )
         try:
             await self._middleware.check_before_auth(request)
             secret, signed = (proof, b"") if isinstance(proof, str) else await self._verify(request.credential, *proof)
@@ -98,8 +107,11 @@ class Authenticator:
         await link.send(signed + backend.AUTHENTICATED)
         return SignedInClient(request=request, secret=secret, expires_unix_ms=identity.expires_unix_ms)
 
-    async def _ask_scram(self, link: Link, access_key: str) -> tuple[scram.Exchange, str]:
-        """Returns the exchange and the client's last message. Behind a proxy the client sees another certificate."""
+    async def _run_scram_exchange(self, link: Link, access_key: str) -> tuple[scram.Exchange, str]:
+        """Sends the SCRAM challenge, and returns the exchange and the client's final message.
+
+        Channel binding is not offered behind a TLS proxy, because the client sees the proxy's certificate.
+        """
         tls = None if link.tls is None or self._options.tls_proxy else self._options.tls
         binding = b"" if tls is None else scram.channel_binding_of(tls.chain)
         chosen, first = frontend.decode_sasl_initial(
@@ -109,7 +121,9 @@ class Authenticator:
         return exchange, frontend.decode_utf8((await _prompt(link, backend.sasl_continue(exchange.challenge))).body)
 
     async def _verify(self, access_key: str, exchange: scram.Exchange, final: str) -> tuple[str, bytes]:
-        """Returns the key's secret, and the message with which the server proves that it knows it."""
+        """Verifies the client's SCRAM proof. Returns the key's secret, and the message that proves that the server
+        knows the secret.
+        """
         secret = await self._accounts.secret_of(access_key)
         signature = await self._verifier.verify_proof(exchange, final, secret)
         if signature is None or secret is None:
@@ -122,7 +136,7 @@ def wrong_password() -> DwError:
     return Failure.WRONG_PASSWORD.error("incorrect user or password")
 
 
-async def _ask_token(link: Link) -> str:
+async def _prompt_for_token(link: Link) -> str:
     return frontend.decode_password(await _prompt(link, backend.ASK_PASSWORD))
 
 

@@ -26,7 +26,7 @@ from dwd.features.sql.rest.documents import SqlPage, SqlResultColumn, SqlSummary
 from dwd.net.middleware.request import Request
 
 PAGE_BYTES_MAX = MIB
-"""A page with a single row may be larger."""
+"""The size limit of a page. A page with a single row may exceed it."""
 RESULT_BYTES_MAX = 16 * MIB
 KEPT_BYTES_MAX = 128 * MIB
 KEPT_MAX = 1_024
@@ -35,7 +35,9 @@ USER_KEPT_MAX = 4
 KEPT_SECONDS = 300.0
 """A result stays this long after each fetch."""
 STALLED_SECONDS = 30.0
-"""When the node is full, a result unused for this long may be evicted for a user who holds less."""
+"""When the node is full, a result that is unused for this long may be evicted. Its owner must hold more bytes than the
+user who needs room.
+"""
 AGE_SECONDS_MAX = 900.0
 """A result's maximum lifetime, however often it is fetched. It matches the HIPAA logoff time."""
 JUDGED_SECONDS = 1.0
@@ -101,7 +103,7 @@ class Pages:
         page = _build_page(name, result, 0)
         if not result.fetched:
             self._make_room(result)
-            self._keep(name, result)
+            self._store_with_expiry(name, result)
         return page
 
     async def next_page(self, cursor: str, request: Request) -> bytes:
@@ -116,13 +118,17 @@ class Pages:
         ):
             raise Failure.NO_SUCH_CURSOR.error("the cursor has expired, or does not exist on this node for this token")
         self._drop(name)
-        self._keep(name, result)
+        self._store_with_expiry(name, result)
         request.target = f"query {result.summary.id}"
         await _reauthorize(result)
         return _build_page(name, result, start)
 
     def _make_room(self, new: _Result) -> None:
-        """Evicts completed or stalled results, or the same user's. Results that others are fetching stay."""
+        """Evicts results until `new` fits. Raises Busy if it cannot fit.
+
+        Only fully fetched results, stalled results and the same user's results are evicted. Results that other users
+        are fetching stay.
+        """
         own = [name for name, result in self._kept.items() if result.user == new.user]
         if len(own) >= USER_KEPT_MAX:
             self._drop(min(own, key=lambda name: not self._kept[name].fetched))
@@ -137,7 +143,10 @@ class Pages:
             self._drop(spare)
 
     def _find_stalled(self, new: _Result) -> str | None:
-        """Returns a stalled result of the user who has the most, if that is more than the caller has."""
+        """Returns the name of a stalled result to evict, preferring the user who stores the most bytes.
+
+        Only users who store more than the owner of `new` are considered.
+        """
         held = Counter[str]()
         for result in self._kept.values():
             held[result.user] += result.size
@@ -148,7 +157,7 @@ class Pages:
         }
         return max(stalled, key=stalled.__getitem__, default=None)
 
-    def _keep(self, name: str, result: _Result) -> None:
+    def _store_with_expiry(self, name: str, result: _Result) -> None:
         self._kept[name] = result
         loop = asyncio.get_running_loop()
         result.used_at = loop.time()

@@ -2,8 +2,9 @@
 
 The audit record has the format of intrusion detection, so `dwctl security events` and SIEM sinks show it.
 
-Invariants: in each period, a user causes one immediate finding, and one more that counts the rest. A node sends at most
-one event in EVENT_SECONDS to the control group, which keeps one for each user and quarter of an hour.
+Invariants: in each period, a user's first finding is recorded immediately, and a second record counts the later
+findings. A node sends the control group at most one event per EVENT_SECONDS. The control group keeps one event per user
+and quarter of an hour.
 """
 
 from __future__ import annotations
@@ -46,7 +47,9 @@ class _Report:
 
 
 class InjectionReporter:
-    """Reports the findings of one node. As a worker it sends the events and ends the periods."""
+    """Reports one node's findings. It also runs as a background worker that sends cluster events and closes each
+    reporting period.
+    """
 
     name = "sql.watch"
     idle_seconds = EVENT_SECONDS
@@ -94,7 +97,9 @@ class InjectionReporter:
         return Progress.IDLE
 
     def close_period(self) -> None:
-        """Records how many findings followed the first ones. The node calls it once more when it stops."""
+        """Records how many findings followed each user's first finding, and starts a new period. It is also called at
+        shutdown.
+        """
         for report in self._reports.values():
             if report.more:
                 detail = f"further queries look like SQL injection: count={report.more}"

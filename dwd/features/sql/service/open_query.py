@@ -75,7 +75,9 @@ class OpenQuery:
 
     @asynccontextmanager
     async def stoppable(self) -> AsyncIterator[None]:
-        """Cancels the work inside when `stop` is called, and raises its error."""
+        """Cancels the body of the `async with` block when `stop` is called, and raises the error that was passed to
+        `stop`.
+        """
         try:
             if self._stopped_by is None:
                 async with asyncio.timeout(None) as self._scope:

@@ -47,7 +47,9 @@ def sasl_final(signature: str) -> bytes:
 
 
 def encode_negotiation(unknown_options: Sequence[str]) -> bytes:
-    """Says that the server speaks version 3.0, and which options of the protocol it does not know."""
+    """Encodes NegotiateProtocolVersion, which announces version 3.0 and lists the options that the server does not
+    know.
+    """
     return _encode(b"v", (3 << 16).to_bytes(4), len(unknown_options).to_bytes(4), *map(_encode_text, unknown_options))
 
 

@@ -54,7 +54,9 @@ class Verb(StrEnum):
     MOVE = "MOVE"
     UNLISTEN = "UNLISTEN"
     UNLOCK = "SELECT 1"
-    """Connection pools release all advisory locks when they reclaim a connection. A dwd session never holds any."""
+    """A call that releases all advisory locks, which pools send when they reclaim a connection. A dwd session holds no
+    such locks.
+    """
 
 
 @frozen

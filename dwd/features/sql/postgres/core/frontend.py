@@ -25,7 +25,7 @@ OPENING_BYTES_MAX = 4 * KIB
 """The largest message of a client that has not signed in."""
 MESSAGE_BYTES_MAX = MIB
 COLUMNS_MAX = 1664
-"""PostgreSQL has the same limit."""
+"""The most columns in a result. PostgreSQL has the same limit."""
 
 _CANCEL, _SSL, _GSS = 80877102, 80877103, 80877104
 _LENGTH, _SHORT, _SIGNED = struct.Struct("!I"), struct.Struct("!H"), struct.Struct("!i")
@@ -91,7 +91,7 @@ class Describe:
 class Execute:
     portal: str
     rows_max: int
-    """0 means all."""
+    """The most rows to return, or 0 for all rows."""
 
 
 @frozen
@@ -133,6 +133,9 @@ class Inbox:
         return None if body is None else Frame(kind=kind, body=body)
 
     def _take(self, at: int, bytes_max: int) -> bytes | None:
+        """Removes the next message and returns its body, or None if it is incomplete. `at` is the offset of its length
+        field.
+        """
         if len(self._bytes) < at + _LENGTH.size:
             return None
         (length,) = _LENGTH.unpack_from(self._bytes, at)
@@ -161,6 +164,7 @@ class Cursor:
         return int(layout.unpack(self.take(layout.size))[0])
 
     def text(self) -> str:
+        """Reads a NUL-terminated UTF-8 string."""
         raw = self.take(self._body.find(b"\0", self._offset) - self._offset)
         self._offset += 1
         return decode_utf8(raw)
@@ -178,6 +182,7 @@ class Cursor:
         return range(count)
 
     def end(self) -> None:
+        """Checks that the whole body has been read."""
         if self._offset != len(self._body):
             raise protocol_error("a message has extra data after its last field")
 

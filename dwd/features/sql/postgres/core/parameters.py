@@ -73,7 +73,10 @@ def decode_parameters(bind: Bind, oids: Sequence[int]) -> dict[str, Value]:
 
 
 def parse_array(text: str, room: int = ELEMENTS_MAX) -> list[str | None]:
-    """Reads an array of one dimension, such as {a,"b c",NULL}. Raises ValueError, and InvalidArgument if it is long."""
+    """Parses a one-dimensional array, such as {a,"b c",NULL}.
+
+    Raises ValueError if it is malformed, and InvalidArgument if it has more than `room` elements.
+    """
     text = text.strip()
     if not (text.startswith("{") and text.endswith("}")):
         raise ValueError("an array must be enclosed in braces")

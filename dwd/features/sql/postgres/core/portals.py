@@ -25,14 +25,19 @@ from dwd.features.sql.postgres.core.types import BY_NAME, TEXT, type_of
 ROWS_COUNTED_MAX = 5_000
 """The most rows counted in one step. Counting runs on the event loop, so a large batch takes several steps."""
 READ_AHEAD_BYTES = 256 * KIB
-"""The bytes that a cursor prefetches when declared. A smaller result then holds no query slot and has no deadline."""
+"""The bytes that a cursor prefetches when it is declared.
+
+A query with a smaller result finishes at once, so its cursor holds no query slot and has no deadline.
+"""
 COMMITTED, INNERMOST = -1, sys.maxsize
-"""Special portal depths: for a cursor that has outlived its transaction, and for a portal that any error closes."""
+"""Special values of `Portal.depth`. COMMITTED marks a cursor that has outlived its transaction. INNERMOST marks a
+portal that any error closes.
+"""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Run:
-    """One execution of a statement. Yielding it requests the next result part, and starts it if necessary.
+    """One execution of a statement. Yielding a `Run` requests the next result part, and starts the query if necessary.
 
     The connection sends the part into the generator, or throws the query's error into it.
     """
@@ -67,7 +72,7 @@ class Prepared:
     def describe(self, settings: Mapping[str, str]) -> Steps[None]:
         """Sends the parameter and column descriptions without running the query."""
         if self.command is not None and not self.text:
-            head = Head(columns=_shown_columns(self.command))
+            head = Head(columns=_command_result_columns(self.command))
         else:
             run = Run(self.statement(settings, Mode.DESCRIBE, {}, ()))
             head = yield from _read_head(run)
@@ -149,7 +154,7 @@ class Portal:
         """Sends all rows, or `rows_max` of them if that is not 0."""
         columns = yield from self.start(settings)
         if self.prepared.copy:
-            yield from self._copy(len(columns), self.prepared.copy)
+            yield from self._send_copy_data(len(columns), self.prepared.copy)
             return
         expand_formats(self.binary, len(columns))
         self.prepared.require_described_types(columns)
@@ -207,11 +212,11 @@ class Portal:
             self._run, self._settings = Run(replace(statement, cursors=self.cursors)), settings
             self._columns = (yield from _read_head(self._run)).columns
         else:
-            rows = _shown_rows(command, settings)
-            self._columns, self._rows, self._left = _shown_columns(command), b"".join(rows), len(rows)
+            rows = _encode_command_rows(command, settings)
+            self._columns, self._rows, self._left = _command_result_columns(command), b"".join(rows), len(rows)
         return self._columns
 
-    def _copy(self, columns: int, options: CopyOptions) -> Steps[None]:
+    def _send_copy_data(self, columns: int, options: CopyOptions) -> Steps[None]:
         yield backend.copy_out(columns, binary=options.format is CopyFormat.BINARY)
         sent = 0
         while batch := (yield from self._next_batch()):
@@ -257,7 +262,7 @@ def _oids(columns: Sequence[Column]) -> tuple[int, ...]:
     return tuple(type_of(column.type).oid for column in columns)
 
 
-def _shown_columns(command: Command) -> tuple[Column, ...]:
+def _command_result_columns(command: Command) -> tuple[Column, ...]:
     if command.verb is Verb.UNLOCK:
         return (Column(name=UNLOCK_FUNCTION, type=TEXT.duckdb),)
     if command.verb is not Verb.SHOW:
@@ -266,7 +271,7 @@ def _shown_columns(command: Command) -> tuple[Column, ...]:
     return tuple(Column(name=name, type=TEXT.duckdb) for name in names)
 
 
-def _shown_rows(command: Command, settings: Mapping[str, str]) -> list[bytes]:
+def _encode_command_rows(command: Command, settings: Mapping[str, str]) -> list[bytes]:
     if command.verb is Verb.UNLOCK:
         return [backend.text_row([""])]
     if command.verb is not Verb.SHOW:

@@ -63,7 +63,7 @@ class Session:
         elif frame.kind != frontend.FLUSH and not self._skipping:
             simple = frame.kind in {frontend.QUERY, frontend.FUNCTION_CALL}
             try:
-                yield from self._answer(frontend.decode(frame), len(frame.body))
+                yield from self._handle_message(frontend.decode(frame), len(frame.body))
             except Unauthenticated:
                 raise
             except DwError as error:
@@ -80,7 +80,7 @@ class Session:
             yield from self._end_portals(commit=True)
         yield self.encode_ready()
 
-    def _answer(self, message: Message, size: int) -> Steps[None]:
+    def _handle_message(self, message: Message, size: int) -> Steps[None]:
         match message:
             case Query():
                 yield from self._run_simple_query(message.text, size)
@@ -182,18 +182,18 @@ class Session:
         if command is None or command.verb in {Verb.SHOW, Verb.UNLOCK}:
             yield from portal.send_rows(settings, rows_max)
         elif command.verb in {Verb.FETCH, Verb.MOVE}:
-            yield from fetch(command, portal, self._cursor(command.name), settings, rows_max)
+            yield from fetch(command, portal, self._get_cursor(command.name), settings, rows_max)
         elif command.verb is Verb.DECLARE:
             if self._transaction.status is Status.IDLE and not (command.hold or in_script):
                 hint = "send BEGIN first, or declare it WITH HOLD"
                 raise Failure.NO_TRANSACTION.error("a cursor can only be declared in a transaction", hint=hint)
-            yield from self._declare(command, portal)
+            yield from self._declare_cursor(command, portal)
         elif command.verb is Verb.EMPTY:
             yield backend.EMPTY_QUERY
         else:
             yield backend.command_complete((yield from self._run_command(command)))
 
-    def _declare(self, command: Command, portal: Portal) -> Steps[None]:
+    def _declare_cursor(self, command: Command, portal: Portal) -> Steps[None]:
         if command.name in self._portals:
             raise Failure.DUPLICATE_PORTAL.error(f"cursor {command.name[:64]!r} already exists")
         self._require_room(len(self._portals), PORTALS_MAX, "portals", portal.size + portal.prepared.size)
@@ -221,7 +221,7 @@ class Session:
             case Verb.ROLLBACK if name:
                 yield from self._roll_back_to(name)
             case Verb.COMMIT | Verb.ROLLBACK:
-                return (yield from self._end(command))
+                return (yield from self._end_transaction(command))
             case Verb.SAVEPOINT:
                 transaction.add_savepoint(name)
             case Verb.RELEASE:
@@ -233,7 +233,7 @@ class Session:
             case Verb.SET | Verb.RESET:
                 transaction.reset_all()
             case _:
-                return (yield from self._forget(command))
+                return (yield from self._run_cleanup_command(command))
         return verb
 
     def _roll_back_to(self, savepoint: str) -> Steps[None]:
@@ -248,7 +248,7 @@ class Session:
             if self._transaction.depth < portal.depth < INNERMOST:
                 portal.depth = self._transaction.depth
 
-    def _end(self, command: Command) -> Steps[str]:
+    def _end_transaction(self, command: Command) -> Steps[str]:
         transaction = self._transaction
         before = transaction.status
         if before is Status.IDLE:
@@ -260,7 +260,7 @@ class Session:
             transaction.status = Status.OPEN
         return verb
 
-    def _forget(self, command: Command) -> Steps[str]:
+    def _run_cleanup_command(self, command: Command) -> Steps[str]:
         """Answers DEALLOCATE, CLOSE and DISCARD. A session has no plans, sequences or temporary tables to discard."""
         verb, name = command.verb, command.name
         if verb is Verb.DEALLOCATE and name:
@@ -293,7 +293,7 @@ class Session:
         self._require_usable(self._portals[name].prepared.command)
         return self._portals[name]
 
-    def _cursor(self, name: str) -> Portal:
+    def _get_cursor(self, name: str) -> Portal:
         portal = self._get_portal(name)
         if portal.prepared.command or portal.prepared.copy:
             raise Failure.NO_SUCH_PORTAL.error(
@@ -306,7 +306,7 @@ class Session:
 
     def _find_fetch_cursor(self, prepared: Prepared) -> Portal | None:
         command = prepared.command
-        return self._cursor(command.name) if command is not None and command.verb is Verb.FETCH else None
+        return self._get_cursor(command.name) if command is not None and command.verb is Verb.FETCH else None
 
     def _require_usable(self, command: Command | None) -> None:
         allowed = command is not None and command.verb in {Verb.COMMIT, Verb.ROLLBACK, Verb.EMPTY}
@@ -314,7 +314,8 @@ class Session:
             raise Failure.TRANSACTION_FAILED.error("the current transaction is aborted because a statement failed")
 
     def _require_purpose(self, prepared: Prepared, purpose: str, position: int) -> None:
-        """Checks that a statement after a query only keeps or clears that query's purpose.
+        """Checks that a statement does not change `dwd.purpose` after a query in the same query string. Clearing it is
+        allowed.
 
         Such a statement may have been injected through a pasted value.
         """

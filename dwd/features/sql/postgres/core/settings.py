@@ -159,7 +159,7 @@ def timeout_seconds(settings: Mapping[str, str]) -> float | None:
 
 
 def _parse_options(text: str) -> dict[str, str]:
-    """Reads "-c name=value --name=value", where a backslash protects a space."""
+    """Parses "-c name=value --name=value", where a backslash escapes a space."""
     if not _OPTIONS.fullmatch(text):
         raise Failure.INVALID_PARAMETER.error("cannot parse the connection options", hint="use the form: -c name=value")
     return {

@@ -19,7 +19,7 @@ from dwd.features.sql.postgres.core.portals import Prepared, Steps
 TOKENS_A_STEP = 32
 """The number of tokens read between yields to the event loop."""
 OUTER_TOKENS_MAX = 64
-"""DECLARE and COPY need no more tokens outside brackets."""
+"""The most tokens to collect outside brackets, which is enough to parse DECLARE and COPY."""
 
 _DECLARE = re.compile(
     r"(?:(?P<binary>binary )|(?:a|in)sensitive |no scroll |(?P<scroll>scroll ))*"

@@ -66,6 +66,7 @@ class Transaction:
         self._savepoints.clear()
 
     def settle(self) -> None:
+        """Commits the implicit transaction. A transaction that was opened with BEGIN is left as it is."""
         if self.status is Status.IDLE:
             self.end(commit=True)
 
