@@ -82,7 +82,7 @@ def query_service(context: FeatureContext) -> QueryService:
     throttle, views = ReadThrottle(context.middleware, clock), Views(meta, context.regions.objects, clock)
     recent = RangeCache(clock, lambda: CACHE.of(meta.view.topology(), node=context.node))
 
-    async def sources(requester: Requester) -> Sources:
+    async def build_sources(requester: Requester) -> Sources:
         _ = await SQL_TABLES.in_use(context)  # loads them off the event loop
         visible = await views.list_visible(requester, partial(covers, scope_of_caller(meta.view, requester.request)))
         tables = SystemTables(context, throttle, requester)
@@ -107,7 +107,7 @@ def query_service(context: FeatureContext) -> QueryService:
     queries = QueryService(
         node=context.node,
         engine=engine,
-        sources=sources,
+        sources=build_sources,
         stored=meta.view.topology,
         middleware=context.middleware,
         usage=usage,

@@ -24,7 +24,7 @@ class Vocabulary:
     relations: frozenset[tuple[str, ...]] = frozenset()
     """Additional tables, in every allowed spelling, such as ("pg_catalog", "pg_class") and ("pg_class",)."""
     functions: frozenset[str] = frozenset()
-    """Refused functions that the dialect has replaced with harmless ones. They are allowed without a qualifier."""
+    """Forbidden functions that the dialect replaces with harmless versions. They are allowed without a qualifier."""
     table_functions: frozenset[str] = frozenset()
 
 

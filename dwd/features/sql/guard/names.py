@@ -91,6 +91,7 @@ class Names:
             self._check_function(node)
 
     def _table(self, node: Node, visible: frozenset[Path]) -> None:
+        """Records what a table reference resolves to. Raises a DwError if the table is unknown."""
         path = _path(node)
         if path in visible:
             return

@@ -92,6 +92,7 @@ def _scan_query(skeleton: Skeleton) -> set[Technique]:
 
 
 def _in_value(text: str) -> set[Technique]:
+    """Returns the injection techniques that are found in a parameter value, as given or after decoding."""
     return _scan_plain_value(text) or _scan_encoded_value(text)
 
 

@@ -115,9 +115,10 @@ class QueryService:
     async def stream_messages(
         self, requester: Requester, statement: Statement, split: Callable[[Part], Iterable[T]]
     ) -> AsyncGenerator[T, None]:
-        """Runs a query for a handler whose task must not be canceled, because its client would not notice.
+        """Runs a query and yields its result as the messages that `split` produces.
 
-        A separate task holds each part, and the handler holds one message at a time. Raises Busy on eviction.
+        Use this for a handler whose task must not be canceled, because its client would not notice. A separate task
+        holds each result part, and the handler holds one message at a time. Raises Busy if the unsent rows are evicted.
         """
         outbox = asyncio.Queue[tuple[T] | Exception | None]()
 
@@ -150,7 +151,7 @@ class QueryService:
         return [replace(run.entry, seconds=self._clock.monotonic() - run.began) for run in self._open]
 
     def gauge_readings(self) -> list[tuple[float, dict[str, str]]]:
-        """Feeds the gauge of open queries."""
+        """Returns the numbers of running and waiting queries, with their metric labels."""
         running = self._slots.running
         return [(running, {"state": State.RUNNING.value}), (len(self._open) - running, {"state": State.WAITING.value})]
 
@@ -168,7 +169,7 @@ class QueryService:
         outcome: Summary | DwError = shutting_down_error()
         try:
             async with run.stoppable():
-                outcome = await self._answer(run)
+                outcome = await self._admit_and_execute(run)
         except Exception as error:  # noqa: BLE001 - any error must reach this caller and spare the others
             outcome = _to_client_error(error, run.entry.id)
         finally:
@@ -179,14 +180,14 @@ class QueryService:
                 run.entry, trace, own_fault=not isinstance(outcome, (Summary, Busy, *_CLIENT_ERRORS))
             )
 
-    async def _answer(self, run: OpenQuery) -> Summary:
+    async def _admit_and_execute(self, run: OpenQuery) -> Summary:
         await self._check_may_continue(run)
         await self._middleware.admit(run.requester.request)
         self._require_allowance(run)
-        watch = self._tasks.spawn(self._watch(run), name="watch")
+        watch = self._tasks.spawn(self._recheck_periodically(run), name="watch")
         try:
             waiting = tracing.begin("sql.wait")
-            await self._delay(run.entry)
+            await self._delay_after_failures(run.entry)
             async with self._slots.hold_slot(run.entry.user, wait_seconds=settings.QUEUE_TIME.of(self._stored())):
                 if waiting is not None:
                     waiting.end()
@@ -214,7 +215,7 @@ class QueryService:
                     entry.rows += part.rows
         raise InvariantViolation("the engine finished a result without a summary")
 
-    async def _watch(self, run: OpenQuery) -> None:
+    async def _recheck_periodically(self, run: OpenQuery) -> None:
         try:
             while True:
                 await asyncio.sleep(LOOK_SECONDS)
@@ -231,7 +232,7 @@ class QueryService:
         if not settings.ENABLED.of(self._stored(), node=self._node):
             raise Failure.DISABLED.error("SQL is disabled on this node")
 
-    async def _delay(self, entry: Entry) -> None:
+    async def _delay_after_failures(self, entry: Entry) -> None:
         if (allowed := settings.FAILURES.of(self._stored())) is None:
             return
         if seconds := self._penalties.delay(entry.user, entry.address, self._clock.monotonic(), allowed=allowed):
@@ -298,7 +299,7 @@ class QueryService:
 
 
 def _to_client_error(error: Exception, query: str) -> DwError:
-    """Returns the error for the caller, with its SQLSTATE. A bug is only logged."""
+    """Returns the error to send to the caller, with its SQLSTATE. A bug is logged and replaced by a generic error."""
     if not isinstance(error, DwError) or isinstance(error, InvariantViolation):
         _log.error("query failed with an internal error", query=query, exc_info=error)
         return Failure.INTERNAL.error(f"internal error on the node; search its log for the ID {query}")

@@ -46,7 +46,7 @@ class QueryQueue:
         turn = asyncio.Event()
         self._queues.setdefault(user, deque()).append(turn)
         try:
-            self._give_turns()
+            self._grant_free_slots()
             await self._wait(turn, user, wait_seconds)
             yield
         finally:
@@ -54,7 +54,7 @@ class QueryQueue:
                 self._held -= Counter([user])
             else:
                 self._dequeue(user, turn)
-            self._give_turns()
+            self._grant_free_slots()
 
     async def _wait(self, turn: asyncio.Event, user: str, seconds: float) -> None:
         try:
@@ -66,7 +66,7 @@ class QueryQueue:
                 running = f"this node is running {queries}, and {_format_share(self._held[user])}"
                 raise Failure.BUSY.error(f"no query slot became free within {seconds:g} s: {running}") from None
 
-    def _give_turns(self) -> None:
+    def _grant_free_slots(self) -> None:
         slots, user_slots = self._sizes()
         while self._queues and self.running < slots:
             user = min(self._queues, key=self._held.__getitem__)

@@ -180,7 +180,10 @@ def limits_of(stored: Stored, node: NodeId) -> Limits:
 
 
 def choose_slots(stored: Stored, node: NodeId, spare_bytes: int | None) -> int:
-    """Returns how many queries run at once: the operator's number, or as much of the default as fits the memory."""
+    """Returns how many queries may run at once.
+
+    An explicit `sql.slots` setting is used unchanged. The default is lowered to fit `spare_bytes`, but never below 1.
+    """
     slots = SLOTS.resolve(stored, Scope(node=node))
     if slots.level is not Level.DEFAULT or spare_bytes is None:
         return slots.value

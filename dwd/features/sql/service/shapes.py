@@ -9,7 +9,7 @@ from dwd.features.sql.guard.tokens import Kind, tokenize
 
 SHAPE_CHARACTERS_MAX = 1_000
 READ_CHARACTERS_MAX = 4_000
-"""This runs on the daemon's event loop, so only the beginning of a long text is read."""
+"""How much of a long statement is read. The limit is needed because redaction runs on the daemon's event loop."""
 CUT = "..."
 _MASKS = {Kind.STRING: "'?'", Kind.QUOTED: '"?"', Kind.NUMBER: "?", Kind.COMMENT: "/*?*/"}
 """A quoted name is masked too, because people put strings into double quotes."""

@@ -1,4 +1,7 @@
-"""Limits the rows buffered for slow clients. Query slots cannot: a query ends before its last batch is sent."""
+"""Limits the rows that are buffered for slow clients.
+
+Query slots do not bound these rows, because a query ends before its last batch is sent.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,9 @@ BYTES_MAX = 4 * BATCH_BYTES_MAX
 SMALL_BYTES = 2 * MIB
 """Batches up to this size pass even when the node is full, so a few users cannot block ordinary queries."""
 STALLED_SECONDS = 10.0
-"""When the node is full, a batch this old may be evicted for a user who holds less."""
+"""When the node is full, a batch of this age may be evicted. Its owner must hold more bytes than the user who needs
+room.
+"""
 EVICTED = "the client did not fetch its rows, and their memory was needed for other queries"
 
 

@@ -75,18 +75,18 @@ class ObjectScan:
 
     async def pages(self) -> AsyncGenerator[bytes, None]:
         """Yields encoded pages. Raises PermissionDenied at the first range or object that the caller may not see."""
-        for bucket in await self._buckets():
+        for bucket in await self._list_buckets():
             cases = [case for case in self._scan.filter if ranges_contain(case.get("bucket", ALL), bucket)]
             for keys in merge_ranges(key_range for case in cases for key_range in _keys_of(case)):
                 query: ScanObjects | None = await self._admit_range(bucket, keys)
                 name = (self._scan.table, bucket, keys.prefix, *self._scan.columns)
                 self._access.register_access(name, partial(self._admit_range, bucket, keys))
                 while query is not None:
-                    page, query = await self._page(query, keys.prefix)
+                    page, query = await self._read_page(query, keys.prefix)
                     if page.rows:
                         yield self._written(bucket, page)
 
-    async def _buckets(self) -> list[str]:
+    async def _list_buckets(self) -> list[str]:
         own = await own_buckets(self._context, self._access.caller, deadline=self._deadline())
         names = {bucket.name for bucket in own if self._access.reaches(bucket.name)}
         for name in set(self._scan.named) - names:
@@ -136,7 +136,7 @@ class ObjectScan:
         access.require(Action.LIST_BUCKET_VERSIONS if self._versions else Action.LIST_BUCKET, said=conditions)
         return access
 
-    async def _page(self, query: ScanObjects, prefix: str) -> tuple[ObjectColumns, ScanObjects | None]:
+    async def _read_page(self, query: ScanObjects, prefix: str) -> tuple[ObjectColumns, ScanObjects | None]:
         """Reauthorizes and reads the next page. A policy may change or a grant may expire during a long scan."""
         for request in self._requests:
             await self._access.check_again(request)

@@ -38,7 +38,10 @@ class Right(Enum):
 
 
 class Equivalent(NamedTuple):
-    """The admin API `method` that a scan corresponds to. A user's scan has the same effect, but is named `action`."""
+    """The admin API `method` that a scan corresponds to.
+
+    A scan by a user, rather than an operator, has the same effect but is recorded under the name `action`.
+    """
 
     method: str
     action: str
@@ -56,7 +59,7 @@ OF_RIGHTS: Mapping[Right, Equivalent] = {
 
 
 def visible_tables(requester: Requester, tables: Iterable[Table]) -> tuple[Table, ...]:
-    """Returns every table, without the columns that the caller could never read. `SELECT *` then works for them."""
+    """Returns every table without the columns that the caller may never read, so that `SELECT *` still works."""
     hidden: Mapping[str, tuple[str, ...]] = {}
     if requester.role is None:
         hidden = {BUCKETS.name: FOR_OPERATORS}
@@ -93,7 +96,10 @@ class ScanGuard:
     async def passing(
         self, right: Right, bucket: str = "", prefix: str = "", *, audit: Audit = Audit.OFF
     ) -> AsyncIterator[Request]:
-        """Checks and records the enclosed work, at least at the level `audit`. Raises the middleware's errors."""
+        """Runs the enclosed block as a request for `right`, which is authorized and passes through the middleware.
+
+        The request is audited at least at the level `audit`. Raises PermissionDenied, or the middleware's errors.
+        """
         requester, (method, action, need) = self._requester, OF_RIGHTS[right]
         request = build_request(requester.request, method)
         request.bucket, request.key, request.audit, request.whole = bucket, prefix, audit, requester.request

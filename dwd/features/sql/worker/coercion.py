@@ -55,9 +55,9 @@ def _find_uses(typed: TypedTree, names: set[str]) -> dict[str, list[tuple[str, N
         for node in [call("list_value", *column) for column in columns] or [parent]:
             given = operands(node) if "class" in node or "limit" in node or "offset" in node else ()
             matches = [item for item in (*given, *node.get("select_list", ())) if item.get("identifier") in names]
-            kinds = ["BIGINT" if _counts_rows(node) else ""] * len(matches)
+            kinds = ["BIGINT" if _is_row_limit(node) else ""] * len(matches)
             values = [typed.values[item["identifier"]] for item in matches]
-            is_cast = any(isinstance(item, str if _compares(node) else str | Decimal) for item in values)
+            is_cast = any(isinstance(item, str if _is_comparison(node) else str | Decimal) for item in values)
             if is_cast and node.get("class", "CAST") != "CAST":
                 kinds = typed.implicit_casts(node, matches)
             for item, kind in zip(matches, kinds, strict=True):
@@ -71,9 +71,9 @@ def _preserve_number(name: str, value: Value, uses: list[tuple[str, Node]]) -> V
         element = kind.rstrip("[]")
         width, scale = digits_of(element)
         if (width or element in INTEGERS) and decimals > scale:
-            is_too_wide = width - scale + decimals > DIGITS_MAX and not _compares(node)
+            is_too_wide = width - scale + decimals > DIGITS_MAX and not _is_comparison(node)
             stays_text = isinstance(value, str) and (not NUMBER.fullmatch(value) or _is_also_text(uses))
-            if _counts_rows(node) or is_too_wide or stays_text:
+            if _is_row_limit(node) or is_too_wide or stays_text:
                 raise _lossy_cast_error(name, kind)
             exact = Decimal(value) if isinstance(value, str) else value
     return exact
@@ -116,11 +116,11 @@ def _is_also_text(uses: list[tuple[str, Node]]) -> bool:
     )
 
 
-def _compares(node: Node) -> bool:
+def _is_comparison(node: Node) -> bool:
     return node.get("class") in {"COMPARISON", "BETWEEN"}
 
 
-def _counts_rows(node: Node) -> bool:
+def _is_row_limit(node: Node) -> bool:
     return node.get("type") == "LIMIT_MODIFIER" and "PERCENT" not in node.get("limit_type", "")
 
 

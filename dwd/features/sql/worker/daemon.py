@@ -76,7 +76,10 @@ class Daemon:
             _send(self._line, kind, payload, number, LINE_BYTES_MAX[kind])
 
     def fail(self, error: DwError, origin: str = "") -> NoReturn:
-        """Ends the query with this error. DuckDB would turn an error that is raised in its callbacks into text."""
+        """Sends the error to the daemon and exits the process.
+
+        Raising is not enough, because DuckDB turns an exception in one of its callbacks into plain text.
+        """
         message, hint, origin = (_truncate(text) for text in (error.message, error.hint, origin))
         if self.options_hint and " => " in hint:
             hint = _truncate(f"{hint}; {self.options_hint}")

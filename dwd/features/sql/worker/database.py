@@ -1,4 +1,4 @@
-"""DuckDB, set up so that a query reaches nothing but what is bound for it.
+"""Configures DuckDB so that a query can access only the files and tables that were bound for it.
 
 Source: duckdb.org, "Securing DuckDB".
 """

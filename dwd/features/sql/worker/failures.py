@@ -25,7 +25,9 @@ _INTERNALS = re.compile(
     r"\s*(\nLINE \d+:|\nStack Trace:|\nAt:\n|Possible (fixes|solutions?):|(?<=by zero) in expression ).*",
     re.DOTALL | re.IGNORECASE,
 )
-"""The rewritten query, stack traces, and advice on settings that a caller cannot change."""
+"""Matches what is removed from error messages: the rewritten query, stack traces, and advice on settings that a caller
+cannot change.
+"""
 _BY_KIND = {
     "parser": Failure.SYNTAX,
     "syntax": Failure.SYNTAX,
@@ -83,7 +85,10 @@ def translate_failure(error: Exception, limits: Limits) -> tuple[DwError, str]:
 
 
 def add_column_hint(error: DwError, text: str, columns: Iterable[str]) -> DwError:
-    """Improves sql.no_such_column. DuckDB's candidates lack the `columns` of system tables that are not scanned."""
+    """Adds a hint to a sql.no_such_column error, such as the closest column name.
+
+    `columns` lists all columns of the query's system tables, because DuckDB suggests only the columns that are scanned.
+    """
     message, _, candidates = error.message.partition("\n")
     name, offset = "".join(_LAST_NAME.findall(message)[-1:]), position(error)
     if close := difflib.get_close_matches(name.lower(), [*columns, *_LAST_NAME.findall(candidates)], n=1):
@@ -98,7 +103,7 @@ def add_column_hint(error: DwError, text: str, columns: Iterable[str]) -> DwErro
 
 
 def _parse_error(error: str) -> tuple[str, str]:
-    """Returns the kind and the text of an error of DuckDB, which has written it in words, in JSON, or in both."""
+    """Returns the kind and message of a DuckDB error, which may be plain text, JSON, or JSON after a text prefix."""
     worded = _REPORT.match(error)
     kind, text = (worded["kind"], worded["text"]) if worded else ("", error)
     with suppress(ValueError, KeyError, TypeError, RecursionError):

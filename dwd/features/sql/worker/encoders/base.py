@@ -33,7 +33,7 @@ class Encoder(Protocol):
 
 
 def columns_of(relation: DuckDBPyRelation) -> list[Expression]:
-    """Returns the columns by their positions, because two may have the same name."""
+    """Returns a positional reference to each column, because two columns may have the same name."""
     return [SQLExpression(f"#{position}") for position in range(1, len(relation.columns) + 1)]
 
 

@@ -33,7 +33,8 @@ def options_hint(checked: Checked) -> str:
 
 
 def bind_files(query: Query, checked: Checked) -> bool:
-    """Finds the files, and takes their columns from a sample. Returns whether the sample may leave files out.
+    """Finds the statement's files and creates their views, inferring the columns from a sample of the files. Returns
+    whether a sample may have omitted some files.
 
     Raises sql.invalid_read, sql.invalid_file.
     """
@@ -56,7 +57,7 @@ def bind_files(query: Query, checked: Checked) -> bool:
         form = _detect_format(read, files)
         options = checked_options(form, read.options, read.position)
         if form is Format.PARQUET and not options.pop("ignore_table_log", False):
-            _refuse_tables(read, files)
+            _reject_table_format_files(read, files)
         source = Source(
             query=query,
             name=read.name,
@@ -69,7 +70,7 @@ def bind_files(query: Query, checked: Checked) -> bool:
     return sampled
 
 
-def _refuse_tables(read: Read, files: Sequence[File]) -> None:
+def _reject_table_format_files(read: Read, files: Sequence[File]) -> None:
     for file in files:
         if file.table:
             message = f"{file.path} belongs to {file.table}, whose files also contain deleted and outdated rows"

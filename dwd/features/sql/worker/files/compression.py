@@ -42,7 +42,7 @@ class Compression:
     name: str
     suffix: str
     start: Callable[[], _Decompressor]
-    """Begins one member or frame. Several may follow each other in a file."""
+    """Creates a decompressor for one gzip member or zstd frame. A file may contain several in sequence."""
     step_bytes: int
     """The input size per step, chosen to expand to at most about 32 MiB."""
 

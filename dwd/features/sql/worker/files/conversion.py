@@ -46,7 +46,7 @@ class Conversion:
             return self.text
         why, hint = self._explain_failure()
         failure = error_expression(self.label if place is None else place, self.text, why, hint)
-        checked = CoalesceOperator(self._value(), case_when(self._is_blank(), None, failure)).cast(self.type)
+        checked = CoalesceOperator(self._build_value(), case_when(self._is_blank(), None, failure)).cast(self.type)
         if self.lenient:
             checked = case_when(self.is_readable(), checked)
         cast = self.text.try_cast(self.type) if cast is None else cast
@@ -57,7 +57,7 @@ class Conversion:
         """Returns the condition for rows that `ignore_errors` keeps, including values that only need a wider type."""
         if self.type == VARCHAR or (self.notation and self.notation.doubt):
             return expression(value=True)
-        readable = self._value().isnotnull() | self._is_blank()
+        readable = self._build_value().isnotnull() | self._is_blank()
         wider = DOUBLE if self.type.id in _NUMERIC else self.type
         return readable if self.declared else readable | self.text.try_cast(wider).isnotnull()
 
@@ -70,7 +70,7 @@ class Conversion:
     def _is_blank(self) -> Expression:
         return self.text.isnull() | (call("trim", self.text) == expression(""))
 
-    def _value(self) -> Expression:
+    def _build_value(self) -> Expression:
         notation, text, kind = self.notation, self.text, self.type
         if notation and notation.doubt:
             return expression(None).cast(kind)
@@ -107,9 +107,9 @@ class Conversion:
 
 
 def group_conversions(conversions: Iterable[Conversion]) -> list[list[Conversion]]:
-    """Groups the columns that are converted alike.
+    """Groups the columns that have the same conversion.
 
-    The expression of a column takes up to a MiB in each thread, so the columns of a wide table have to share them.
+    A conversion expression takes up to a MiB in each thread, so the columns of a wide table must share expressions.
     """
     alike: dict[object, list[Conversion]] = {}
     for conversion in conversions:

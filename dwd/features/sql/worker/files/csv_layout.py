@@ -1,6 +1,6 @@
 """Finds the dialect, the titles and the header of a CSV file in its first lines.
 
-Invariant: only lines above a header are skipped. Where they could be rows, the caller has to set `skip`.
+Invariant: only lines above a header are skipped. If those lines could be data, the caller must set `skip`.
 """
 
 from __future__ import annotations
@@ -124,7 +124,7 @@ def _parse_rows(text: str, dialect: Dialect) -> list[_Row]:
 
 
 def _find_usual_width(rows: Sequence[_Row]) -> tuple[int, int]:
-    """Returns the most frequent number of fields above one, and how many rows have it."""
+    """Returns the most common field count among rows with several fields, and how many rows have that count."""
     widths = Counter(len(row.cells) for row in rows if len(row.cells) > 1)
     return widths.most_common(1)[0] if widths else (1, 0)
 
@@ -255,15 +255,15 @@ def _sample_column(rows: Sequence[_Row], column: int) -> list[str]:
     )
 
 
-def _heads_typed_column(rows: Sequence[_Row]) -> bool:
+def _has_text_above_values(rows: Sequence[_Row]) -> bool:
     named = (column for column, cell in enumerate(rows[0].cells) if cell not in _NO_VALUE and not is_typed(cell))
     return any((values := _sample_column(rows, column)) and all(map(is_typed, values)) for column in named)
 
 
 def _has_word_above_values(rows: Sequence[_Row]) -> bool:
-    """Works like `_heads_typed_column`, but treats cells such as +1.5 and <5 as values."""
+    """Works like `_has_text_above_values`, but treats cells such as +1.5 and <5 as values."""
     words = ["" if _STARTS_WITH_NUMBER.match(cell) else cell for cell in rows[0].cells]
-    return _heads_typed_column([replace(rows[0], cells=words), *rows[1:]])
+    return _has_text_above_values([replace(rows[0], cells=words), *rows[1:]])
 
 
 def _has_period_headings(rows: Sequence[_Row]) -> bool:
@@ -290,7 +290,7 @@ def _has_four_digits(cell: str) -> bool:
 
 def _is_evident_header(rows: Sequence[_Row]) -> bool:
     """Tells whether the first row is all text, while some column below it is not."""
-    return not any(map(is_typed, rows[0].cells)) and _heads_typed_column(rows)
+    return not any(map(is_typed, rows[0].cells)) and _has_text_above_values(rows)
 
 
 def _has_header(rows: Sequence[_Row], path: str, options: Options) -> bool:
@@ -304,7 +304,7 @@ def _has_header(rows: Sequence[_Row], path: str, options: Options) -> bool:
     # Where the only numbers are below empty cells, those may be NULLs. pandas leaves the first name empty.
     missing = (column for column, cell in enumerate(cells) if cell in (_NO_VALUE if column else MISSING))
     unnamed = any(any(map(is_typed, _sample_column(rows, column))) for column in missing)
-    if not typed and (not (given or unnamed) or given & set(map(str.lower, cells)) or _heads_typed_column(rows)):
+    if not typed and (not (given or unnamed) or given & set(map(str.lower, cells)) or _has_text_above_values(rows)):
         return True
     if typed:
         if _has_period_headings(rows) or _has_word_above_values(rows):
@@ -313,11 +313,11 @@ def _has_header(rows: Sequence[_Row], path: str, options: Options) -> bool:
         columns = [values for column in typed if (values := _sample_column(rows, column))]
         if numbered:  # pandas numbers the columns that have no names, and leaves the name of its index empty
             integers = any(value.lstrip("-").isdecimal() for values in columns for value in values)
-            return not cells[0] or _heads_typed_column(rows) or (bool(columns) and not integers)
+            return not cells[0] or _has_text_above_values(rows) or (bool(columns) and not integers)
         years = columns and all(map(_YEAR.fullmatch, typed.values()))
         if not years or any(all(map(_YEAR.fullmatch, values)) for values in columns):
             return False
-        if _heads_typed_column(rows):
+        if _has_text_above_values(rows):
             return True
     message = f"line {options.get('skip', 0) + rows[0].start + 1} of {path} could be a header or a data row"
     raise Failure.INVALID_FILE.error(message, hint="set header => true or header => false")

@@ -123,15 +123,15 @@ class LineNormalizer:
             rest = data[end:]
             if len(rest) > line_bytes_max:
                 if not lenient:
-                    raise _too_long(path, rest, line_bytes_max)
-                skipped, rest = skipped or rest, self._shorten(rest)
+                    raise _row_too_long_error(path, rest, line_bytes_max)
+                skipped, rest = skipped or rest, self._shorten_partial_row(rest)
         if skipped:
             if not self._end_of_rows(rest + b"\n"):  # a quote that never ends would hide all later rows
-                raise _too_long(path, skipped, line_bytes_max)
+                raise _row_too_long_error(path, skipped, line_bytes_max)
         elif rest := rest.removesuffix(b"\x1a"):  # the end of a file in DOS
             yield self._normalize(rest.removesuffix(b"\r") + self._newline, on_skip)
 
-    def _shorten(self, row: bytes) -> bytes:
+    def _shorten_partial_row(self, row: bytes) -> bytes:
         """Returns a few bytes that leave the parser in the same state as the unfinished `row`."""
         last = next(iter(deque(self._quoted.finditer(row), maxlen=1)), None)
         if last and (not last[1] or last.end() == len(row)):
@@ -191,14 +191,17 @@ def reject_totals_row(
     *sections, _ = re.split(rf"(?m)^{_build_totals_pattern(dialect)}\r?$".encode(), b"".join(tail))
     for summed in (sections, sections[-1:]):  # a subtotal covers only the rows after the previous one
         *rows, totals = (fields for _, fields in dialect.rows(b"".join([*summed, line]).decode(errors="replace")))
-        if _adds_up(rows, totals, whole=whole or len(summed) < len(sections)):
+        if _matches_column_sum(rows, totals, whole=whole or len(summed) < len(sections)):
             raise Failure.INVALID_FILE.error(f"the last line of {path} may contain totals: {start!r}", hint=hint)
     if notify:
         notify(f"the last line of {path} is read as data, although it is named like a total: {start!r}; {hint}")
 
 
-def _adds_up(rows: list[list[str]], totals: list[str], *, whole: bool) -> bool:
-    """Tells whether some total is the sum of its column. It may exceed the sum unless `rows` are the whole table."""
+def _matches_column_sum(rows: list[list[str]], totals: list[str], *, whole: bool) -> bool:
+    """Returns whether any cell of `totals` is close to the sum of its column in `rows`.
+
+    If `rows` are not the `whole` table, a cell that exceeds the sum also counts.
+    """
     for (column, cell), decimal in product(enumerate(totals), ".,"):
         if total := abs(_parse_amount(cell, decimal)):
             added = abs(sum(_parse_amount(row[column], decimal) for row in rows if column < len(row)))
@@ -239,7 +242,7 @@ def _build_totals_pattern(dialect: Dialect) -> str:
     )
 
 
-def _too_long(path: str, row: bytes, bytes_max: int) -> DwError:
+def _row_too_long_error(path: str, row: bytes, bytes_max: int) -> DwError:
     start = row[:40].decode(errors="replace")
     message = f"the row of {path} that starts with {start!r} is longer than {bytes_max:,} bytes"
     return Failure.INVALID_FILE.error(message, hint=LONG_LINE_HINT)

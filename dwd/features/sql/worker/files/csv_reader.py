@@ -1,4 +1,7 @@
-"""Binds CSV files. DuckDB detects nothing: it splits rows by a given dialect, and our expressions convert."""
+"""Creates views over CSV files.
+
+DuckDB's auto-detection is off. DuckDB only splits rows by the given dialect, and dwd's expressions convert the values.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +46,9 @@ REPEATED_HEADER_BYTES_MAX = 16 * KIB
 PRUNED_SAMPLE_FILES = 10
 DEFERRED_VALUES_MAX = 250_000
 BUFFER_LINES = 4
-"""The size of DuckDB's buffers, in longest lines. The scans share it, because each keeps a buffer."""
+"""The size of DuckDB's read buffers, as a multiple of the maximum line size. It is divided among the scans, because
+each scan keeps a buffer.
+"""
 _EMPTY = Layout(dialect=Dialect(delimiter=",", quote='"', escape='"', comment=""), width=1, header=())
 _normalizer = lru_cache(maxsize=16)(LineNormalizer)
 
@@ -184,7 +189,9 @@ class _Group:
                 break
 
     def settle_decimals(self) -> None:
-        """Decides what 1.234 and 1,234 mean, by the other columns and the delimiter."""
+        """Decides whether the separator in 1.234 or 1,234 marks decimals or thousands, using the other columns and the
+        delimiter.
+        """
         if "decimal_separator" in self._options:
             return
         delimiter = self._layout.dialect.delimiter
@@ -314,7 +321,7 @@ class _Group:
 
 
 def _rank_notation(notation: Notation) -> tuple[bool, bool]:
-    """Puts the formats of the options first, and regional dates last."""
+    """Returns a sort key that puts explicitly configured formats first, and regional dates last."""
     return bool(notation.pattern), bool(notation.formats)
 
 

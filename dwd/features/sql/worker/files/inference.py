@@ -32,7 +32,7 @@ class Candidates:
         self.empty = True
 
     def add_samples(self, texts: Iterable[str], connection: DuckDBPyConnection) -> None:
-        if not self._fitting or not (values := {text.strip(" ") for text in self._distinct(texts)} - {""}):
+        if not self._fitting or not (values := {text.strip(" ") for text in self._deduplicate(texts)} - {""}):
             return
         self.empty = False
         joined = "\n".join(values) + "\n"
@@ -43,7 +43,7 @@ class Candidates:
         missing = {notation.evidence for notation in self._fitting} - self._evidence
         self._evidence |= {pattern for pattern in missing if re.search(pattern, joined)}
 
-    def _distinct(self, texts: Iterable[str]) -> set[str]:
+    def _deduplicate(self, texts: Iterable[str]) -> set[str]:
         """Deduplicates values. Short numbers count as one if they differ only in the digits 1 to 9.
 
         No pattern distinguishes those digits.
@@ -89,7 +89,11 @@ class Candidates:
         return Notation(type="TIMESTAMP", formats=formats) if formats and (not best or best.doubt) else best
 
     def best(self, kind: str | None = None) -> Notation | None:
-        """Returns the preferred notation. With `kind`, it needs no evidence here, because other files may supply it."""
+        """Returns the preferred notation, or None if no notation fits.
+
+        With `kind`, only notations of that type count. Their `evidence` pattern need not occur in this sample, because
+        it may occur in other files.
+        """
         first = next(
             (notation for notation in (self._fitting if kind else self.notations) if kind in {None, notation.type}),
             None,
@@ -105,7 +109,7 @@ class Candidates:
 
 
 class NumbersAsText:
-    """Recognizes a column that stays text although it holds numbers or dates. It would sort 9 after 10."""
+    """Detects a column that is read as text although it holds numbers or dates. Such a column would sort 9 after 10."""
 
     def __init__(self, notations: Iterable[Notation], connection: DuckDBPyConnection) -> None:
         self._others, self._connection = Candidates((*notations, ANY_FRACTION, WITH_UNITS)), connection
@@ -113,9 +117,9 @@ class NumbersAsText:
         self._deferred: set[str] = set()
 
     def add_samples(self, texts: set[str], deferred_max: int = 0) -> None:
-        """Samples values, deferring up to `deferred_max` until `require_plain_text`.
+        """Adds sampled values. Up to `deferred_max` of them are not examined until `require_plain_text` is called.
 
-        A typed column never needs them examined.
+        If the column turns out not to be text, the deferred values are never examined.
         """
         self._missing |= texts & MISSING
         self._deferred |= texts - MISSING

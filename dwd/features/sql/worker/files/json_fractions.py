@@ -1,4 +1,4 @@
-"""Puts quotes around the fractions in JSON that a DOUBLE would change, because DuckDB's parser would round them."""
+"""Quotes JSON fractions that do not fit a DOUBLE exactly, so that DuckDB's parser does not round them."""
 
 from __future__ import annotations
 

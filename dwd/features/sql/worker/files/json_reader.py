@@ -33,10 +33,10 @@ def bind_json(source: Source) -> None:
 
 
 def _register_files(source: Source, *, fractions: bool) -> list[str]:
-    def text(file: File) -> Iterator[bytes]:
+    def read_text(file: File) -> Iterator[bytes]:
         return with_long_fractions_quoted(source.read_text(file)) if fractions else source.read_text(file)
 
-    return [source.query.files.add(file, partial(text, file)) for file in source.files]
+    return [source.query.files.add(file, partial(read_text, file)) for file in source.files]
 
 
 def _scan(source: Source, columns: dict[str, str], *, fractions: bool) -> DuckDBPyRelation:

@@ -88,7 +88,7 @@ class Shape:
         values = [value for value in values if value is not None]
         self._kinds.update(map(type, values))
         if self._kinds == {dict}:
-            self._see_objects(values)
+            self._add_object_samples(values)
         elif self._kinds == {list}:
             self._get_element().add_samples(list(chain.from_iterable(values)))
         elif self._kinds == {str}:  # in JSON an empty string is a text, and no NULL
@@ -186,7 +186,7 @@ class Shape:
         return members
 
     def structure(self) -> DuckDBPyType:
-        """Returns the type in which all strings stay strings."""
+        """Returns this shape's DuckDB type, with every string typed as VARCHAR rather than as a date or UUID."""
         connection = self._source.query.connection
         if self.is_struct and self.has_plain_keys:
             return connection.struct_type({key: field.structure() for key, field in self.fields.items()})
@@ -221,7 +221,9 @@ class Shape:
         return 0 if self.kind in {str, None} else 1 + sum(map(Shape._count_checks, parts))
 
     def _convert_whole(self, text: Expression) -> Expression:
-        """Lets DuckDB convert a nested value, and checks that the result contains all of it. 1.0 counts as 1."""
+        """Lets DuckDB convert a whole nested value, and checks that no data was lost. The check treats 1.0 as equal to
+        1.
+        """
         value = self._parse_as(text, str(self.structure()))
         documents = (call("to_json", value), call("json", text))
         whole = call("json_contains", *(call("regexp_replace", side, r"\.0\b", "", "g") for side in documents))
@@ -230,7 +232,7 @@ class Shape:
         )
         return case_when(~whole, failure, value)
 
-    def _see_objects(self, objects: Sequence[dict[str, Any]]) -> None:
+    def _add_object_samples(self, objects: Sequence[dict[str, Any]]) -> None:
         by_key = defaultdict(list)
         for document in objects:
             for key, value in document.items():

@@ -56,7 +56,7 @@ class Notation:
     pattern: str = ""
     """The regular expression that every value must match. If it is empty, only `formats` are checked."""
     evidence: str = ""
-    """At least one value of the sample must contain a match of this."""
+    """A regular expression that must occur in at least one sampled value for this notation to be chosen."""
     formats: tuple[str, ...] = ()
     decimal: str = ""
     grouping: str = ""
@@ -111,7 +111,11 @@ class Notation:
         return case_when(self.matches(text), value)
 
     def is_plain(self, text: Expression, cast: Expression) -> Expression | None:
-        """Tests for the most common values that a cast does not change, at a fraction of the pattern's cost."""
+        """Builds a fast test for common values that a plain cast converts exactly. It costs far less than matching
+        `pattern`.
+
+        Returns None if this notation has no such test.
+        """
         if self.formats or self.grouping or self.decimal == ",":
             return None
         length = call("strlen", text)
@@ -291,7 +295,9 @@ _ISO = (
     Notation(type="TIMESTAMPTZ_NS", pattern=f"{_ISO_DAY}(?:[ T]{_NANOSECOND}{_ZONE}?)?", evidence=_HAS_ZONE),
 )
 JSON_TIMESTAMP = rf"{_ISO_DAY}(?: {_MINUTE}:[0-5]\d(?:\.\d{{1,6}})?|T{_MINUTE}:[0-5]\d)?"
-"""Other timestamps without an offset stay strings in JSON, as they do in DuckDB."""
+"""Matches the offset-free JSON strings that become timestamps. Other offset-free forms stay strings, as they do in
+DuckDB.
+"""
 
 
 def temporal_notations(options: Options, marks: str) -> list[Notation]:

@@ -32,9 +32,10 @@ TAIL_BYTES_MIN, TAIL_BYTES_MAX = 16 * KIB, 256 * KIB
 FOOTER_BYTES_MAX = 128 * MIB
 _TRAILER_BYTES = 8
 _END_OF_SCHEMA, _NO_ROWS = re.compile(rb"\0\x16[\x80-\xff]{0,9}[\0-\x7f]\x19"), b"\0\x16\0\x19\x0c\0"
-"""In Thrift's compact form, num_rows and row_groups follow the schema.
+"""A pattern that finds the end of the schema in a footer, and the bytes that replace the rest of the footer.
 
-Without them, files with the same schema have identical footers, so the parsed schema can be cached.
+In Thrift's compact form, num_rows and row_groups follow the schema. Without those fields, files with the same schema
+have identical footers, so the parsed schema can be cached.
 """
 _ARROW_SCHEMA = re.compile(rb"ARROW:schema\x18[\x80-\xff]{0,9}[\0-\x7f]([A-Za-z0-9+/=]+)")
 """Parquet has no durations. Arrow writes them as integers, and keeps their unit in this entry of the footer."""
@@ -50,21 +51,23 @@ def bind_parquet(source: Source) -> None:
     sample = source.sample(when_pruned=1)
     schemas = _read_schemas(source, sample)
     if len(set(schemas.values())) > 1:
-        _bind_different(source, schemas | _read_schemas(source, [file for file in source.files if file not in schemas]))
+        _bind_mixed_schemas(
+            source, schemas | _read_schemas(source, [file for file in source.files if file not in schemas])
+        )
         return
     expected = dict(schemas[sample[0]])
     used = source.usage.columns if len(sample) < len(source.files) else None
 
-    def compare(file: File) -> None:
+    def check_schema(file: File) -> None:
         if file not in schemas:
             for name, _ in sorted(expected.items() ^ set(_read_schema(source, file))):
                 if used is None or name in used:
                     raise sample_mismatch_error(file, f"column {name!r}")
 
-    urls = [source.query.files.add(file, partial(compare, file)) for file in source.files]
+    urls = [source.query.files.add(file, partial(check_schema, file)) for file in source.files]
     options = source.pick_options("binary_as_string", "file_row_number")
     if source.options.get("filename") and urls != list(map(url_of, source.files)):
-        _publish(source, [source.scan(0, "read_parquet", urls, options)])
+        _create_combined_view(source, [source.scan(0, "read_parquet", urls, options)])
     else:
         source.create_view(source.name, "read_parquet", urls, options | source.pick_options("filename"))
 
@@ -123,7 +126,7 @@ def _type_name(kind: pa.DataType) -> str:
     return str(kind)
 
 
-def _bind_different(source: Source, schemas: Mapping[File, _Schema]) -> None:
+def _bind_mixed_schemas(source: Source, schemas: Mapping[File, _Schema]) -> None:
     """Makes one scan for each set of files in which no column has two types."""
     kinds, groups = defaultdict[str, dict[str, File]](dict), defaultdict(list)
     for schema, file in {schema: file for file, schema in schemas.items()}.items():
@@ -142,7 +145,7 @@ def _bind_different(source: Source, schemas: Mapping[File, _Schema]) -> None:
         options = source.pick_options("binary_as_string", "file_row_number")
         options["union_by_name"] = len({schemas[file] for file in files}) > 1
         scans.append(source.scan(number, "read_parquet", urls, options))
-    _publish(source, scans)
+    _create_combined_view(source, scans)
 
 
 def _require_comparable(source: Source, name: str, files_by_kind: Mapping[str, File]) -> None:
@@ -153,7 +156,7 @@ def _require_comparable(source: Source, name: str, files_by_kind: Mapping[str, F
         raise Failure.INVALID_FILE.error(f"column {name!r} is {examples[0]}, but {examples[1]}", hint=_APART_HINT)
 
 
-def _publish(source: Source, scans: Sequence[duckdb.DuckDBPyRelation]) -> None:
+def _create_combined_view(source: Source, scans: Sequence[duckdb.DuckDBPyRelation]) -> None:
     names: dict[str, str] = {}
     for scan in scans:
         for name in scan.columns:

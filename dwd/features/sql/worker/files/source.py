@@ -33,7 +33,10 @@ SAMPLE_ROWS = 20_480
 SAMPLE_BYTES_MIN, SAMPLE_BYTES_MAX = MIB, 32 * MIB
 SCANS_MAX = 100
 SEPARATE_COLUMNS_MAX, SEPARATE_COLUMN_BYTES = 128, 2 * MIB
-"""The limits on converting columns with separate expressions, which is faster but costs this memory per thread."""
+"""The most columns that get a conversion expression each, and the memory that each expression needs per thread.
+
+Separate expressions are faster than shared ones.
+"""
 COLUMNS_MAX = 20_000
 
 

@@ -54,7 +54,9 @@ class FoundFiles(AbstractFileSystem):  # type: ignore[misc]
         self._tails: deque[tuple[File, bytes]] = deque(maxlen=TAILS_MAX)
 
     def add(self, file: File, content: Content) -> str:
-        """Returns a new URL for the file, because each `read(...)` may decode it in another way."""
+        """Registers a file and returns a unique URL for it. Each `read(...)` needs its own URL, because it may decode
+        the file differently.
+        """
         url = url_of(file)
         if url in self._files:
             url = url.replace("://", f"://{len(self._files)}#/", 1)
@@ -84,7 +86,9 @@ class FoundFiles(AbstractFileSystem):  # type: ignore[misc]
         return OpenStream(content, self._fail)
 
     def chunks(self, file: File) -> Iterator[bytes]:
-        """Yields the stored bytes. Past the part that a sample takes, it reads ahead."""
+        """Yields the file's stored bytes. Prefetching starts only after the first part, which may be all that a sample
+        needs.
+        """
         start = 0
         while start < min(file.size, RANGE_BYTES_MAX):
             length = min(max(start, CHUNK_BYTES), file.size - start)
@@ -145,9 +149,10 @@ class OpenFile:
 
 
 class OpenStream:
-    """Text whose length is not known in advance, as one zstd frame of uncompressed blocks.
+    """Presents text of unknown length to DuckDB as one zstd frame of uncompressed blocks.
 
-    DuckDB reads a plain file by ranges of its size, but a compressed one from its start until it ends.
+    DuckDB needs the size of a plain file to read it in ranges, but it streams a compressed file from start to end.
+
     Source: RFC 8878, 3.1.1.
     """
 
@@ -158,7 +163,7 @@ class OpenStream:
     def seek(self, position: int) -> int:
         if position:
             raise OSError("a stream can only seek to its start")
-        self._blocks, self._rest, self._position = self._frame(), b"", 0
+        self._blocks, self._rest, self._position = self._encode_zstd_frame(), b"", 0
         return 0
 
     def tell(self) -> int:
@@ -176,7 +181,7 @@ class OpenStream:
     def close(self) -> None:
         self._blocks = iter(())
 
-    def _frame(self) -> Iterator[bytes]:
+    def _encode_zstd_frame(self) -> Iterator[bytes]:
         yield _ZSTD_HEADER
         for chunk in self._content() or ():
             for offset in range(0, len(chunk), _ZSTD_BLOCK_BYTES):

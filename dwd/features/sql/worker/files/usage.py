@@ -62,15 +62,17 @@ class Usage:
         aliases = ((node, *alias) for node in self._nodes for alias in enumerate(node.get("column_name_alias", ()), 1))
         positions: dict[str, set[int]] = {}
         for node, index in (
-            *self._by_position,
+            *self._positional_sort_targets,
             *((node, index) for node, index, name in aliases if self.depends_on_order(name)),
         ):
             positions.setdefault(node.get("table_name", "").lower(), set()).add(index)
         return positions
 
     @cached_property
-    def _by_position(self) -> list[tuple[Node, int]]:
-        """The expressions and tables that the numbers in ORDER BY lead to, each with the position in it."""
+    def _positional_sort_targets(self) -> list[tuple[Node, int]]:
+        """The expressions and tables that positional sort keys such as ORDER BY 2 refer to, each with a column
+        position.
+        """
         entries = (entry for node in self._nodes for entry in node.get("cte_map", {}).get("map", ()))
         named = {entry["key"].lower(): entry["value"] for entry in entries}
         literals = ((node, key.get("literal", {})) for node in self._nodes for key in sort_keys(node))
@@ -86,7 +88,7 @@ class Usage:
     @cached_property
     def _ordered_names(self) -> frozenset[str]:
         names = {name for node in self._nodes for part in _find_ordered(node) for name in _column(part)}
-        names.update(name for node, _ in self._by_position for name in _column(node))
+        names.update(name for node, _ in self._positional_sort_targets for name in _column(node))
         for node in self._nodes:
             alias, value = (node["key"], node.get("value")) if "key" in node else (node.get("alias"), node)
             if str(alias).lower() in names and isinstance(value, dict) and "class" in value:

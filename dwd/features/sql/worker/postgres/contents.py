@@ -65,7 +65,7 @@ class Contents:
             "pg_namespace": _list_schemas,
             "pg_proc": _list_functions,
             "pg_roles": self._list_roles,
-            "pg_settings": self._settings,
+            "pg_settings": self._list_settings,
             "pg_tables": lambda: self._list_relations(Table),
             "pg_tablespace": lambda: iter([_TABLESPACE]),
             "pg_type": _list_types,
@@ -81,7 +81,7 @@ class Contents:
         """Returns a lookup table for the dialect's macros. Numbers are represented as text."""
         pairs: dict[str, Callable[[], Mapping[Any, Any]]] = {
             "facts": lambda: {"user": self._user, "database": DATABASE, "schema": SCHEMA},
-            "settings": lambda: {row["name"].lower(): row["setting"] for row in self._settings()},
+            "settings": lambda: {row["name"].lower(): row["setting"] for row in self._list_settings()},
             "roles": lambda: {row["oid"]: row["rolname"] for row in self._list_roles()},
             "schemas": lambda: {oid: name for name, oid in _SCHEMAS.items()},
             "types": lambda: {oid: kind.spelled for oid, kind in BY_OID.items()} | _PSEUDO_TYPES,
@@ -100,7 +100,7 @@ class Contents:
         return {str(key): value for key, value in pairs[name]().items()}
 
     def _map_readability(self) -> dict[str, str]:
-        """Says by name and by oid whether the caller may read a relation."""
+        """Maps each relation's name and oid to "true" if the caller may read the relation, and to "false" otherwise."""
         readable: dict[str, str] = dict.fromkeys(COLUMNS, "true")
         for oid, name in self.lookup("relations").items():
             readable[oid] = readable[name] = "false" if name in self._unreadable else "true"
@@ -154,7 +154,7 @@ class Contents:
                 "rolconnlimit": -1,
             }
 
-    def _settings(self) -> Rows:
+    def _list_settings(self) -> Rows:
         for name, setting in SETTINGS.items():
             yield {
                 **dict.fromkeys(("boot_val", "reset_val"), setting.default),

@@ -78,7 +78,7 @@ class TextCopyEncoder:
         if options.format is CopyFormat.CSV:
             alone = len(columns) == 1
             fields = [
-                _quoted(column, options, forced=index in forced, alone=alone) for index, column in enumerate(columns)
+                _quote_csv(column, options, forced=index in forced, alone=alone) for index, column in enumerate(columns)
             ]
         else:
             fields = [_escape(column, options.delimiter) for column in columns]
@@ -92,7 +92,7 @@ def _escape(values: Values, delimiter: str) -> Values:
     return values
 
 
-def _quoted(values: Values, options: CopyOptions, *, forced: bool, alone: bool) -> Values:
+def _quote_csv(values: Values, options: CopyOptions, *, forced: bool, alone: bool) -> Values:
     inside, quote = values, options.quote.encode()
     for sign in dict.fromkeys((options.escape, options.quote)):
         inside = pc.replace_substring(inside, sign, options.escape + sign)

@@ -59,28 +59,28 @@ def check_postgres(query: Query) -> tuple[Checked, Callable[[int], int]]:
 def map_error_positions(text: str, edits: Sequence[Edit]) -> Iterator[Callable[[int], int]]:
     """Yields a function that maps edited positions to original ones, and applies it to any DwError raised."""
 
-    def original(place: int) -> int:
+    def to_original_position(place: int) -> int:
         return original_index(text, edits, len(text[: place - 1].encode())) + 1
 
     try:
-        yield original
+        yield to_original_position
     except DwError as error:
         if place := position(error):
-            error.fields["position"] = original(place)
+            error.fields["position"] = to_original_position(place)
         raise
 
 
 def _parse_list_parameters(read: Read, parameters: Collection[Value]) -> Read:
     """Parses `{a,b}` parameters into lists. Drivers such as psycopg send untyped string lists that way."""
 
-    def listed(value: Value) -> tuple[str, ...]:
+    def parse_list(value: Value) -> tuple[str, ...]:
         with suppress(ValueError):
             if isinstance(value, str) and value in parameters and None not in (items := parse_array(value)):
                 return tuple(map(str, items))
         return ()
 
-    patterns = () if read.patterns[1:] else listed(read.patterns[0])
+    patterns = () if read.patterns[1:] else parse_list(read.patterns[0])
     if len(patterns) > PATTERNS_MAX:
         raise Failure.INVALID_READ.error(f"read() takes a list of at most {PATTERNS_MAX} patterns")
-    lists = {name: items for name in ("names", "nullstr") if (items := listed(read.options.get(name)))}
+    lists = {name: items for name in ("names", "nullstr") if (items := parse_list(read.options.get(name)))}
     return replace(read, patterns=patterns or read.patterns, options={**read.options, **lists})

@@ -28,12 +28,12 @@ _MAY_READ: LiteralString = (
 _IS_CALLER: LiteralString = "getvariable('facts')['user'] IN (who::VARCHAR, getvariable('roles')[who::VARCHAR])"
 
 
-def _oid_in(variable: LiteralString) -> LiteralString:
+def _build_oid_lookup(variable: LiteralString) -> LiteralString:
     return f"map_keys(getvariable('{variable}'))[list_position(map_values(getvariable('{variable}')), {_BARE})]::BIGINT"
 
 
 def _oid_or_error(*variables: LiteralString) -> LiteralString:
-    lookups = ", ".join(_oid_in(variable) for variable in variables)
+    lookups = ", ".join(_build_oid_lookup(variable) for variable in variables)
     return f"coalesce(try_cast(a AS BIGINT), {lookups}, error(a || ' does not exist'))"
 
 
@@ -67,8 +67,8 @@ _MACROS: Mapping[str, LiteralString] = {
     "regproc_name": "(a) AS a::VARCHAR",
     "regproc_number": "(a) AS getvariable('functions')[a]::BIGINT",
     "regtype_names": "(a) AS list_transform(a, lambda v: coalesce(getvariable('types')[v::VARCHAR], v::VARCHAR))",
-    "to_regclass": f"(a) AS {_oid_in('relations')}",
-    "to_regtype": f"(a) AS coalesce({_oid_in('types')}, {_oid_in('type_names')})",
+    "to_regclass": f"(a) AS {_build_oid_lookup('relations')}",
+    "to_regtype": f"(a) AS coalesce({_build_oid_lookup('types')}, {_build_oid_lookup('type_names')})",
     "pg_get_userbyid": "(a) AS getvariable('roles')[a::VARCHAR]",
     "pg_get_viewdef": "(a, b := NULL) AS getvariable('patterns')[a::VARCHAR]",
     "obj_description": "(a, b := NULL) AS getvariable('comments')[a::VARCHAR || '.0']",

@@ -1,6 +1,6 @@
 """Rewrites the SQL idioms that drivers use to read the catalog.
 
-It runs before the dialect. Invariants: an edit holds no value, and the guard checks the edited text.
+This precedes `check_postgres`. Invariants: an edit holds no value, and the guard checks the edited text.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ def check_with_introspection(query: Query) -> tuple[Checked, Callable[[int], int
     """Rewrites catalog idioms, and then validates the statement with `check_postgres`."""
     describes = query.statement.mode is Mode.DESCRIBE and not query.statement.parameters
     reads = stub_read_calls(query.statement.text) if describes else []
-    forms = _Forms(query.statement.text).edits()
+    forms = _IdiomRewriter(query.statement.text).edits()
     edits = sorted(
         [*reads, *(edit for edit in forms if not any(read.start <= edit.start < read.end for read in reads))]
     )
@@ -45,7 +45,7 @@ def check_with_introspection(query: Query) -> tuple[Checked, Callable[[int], int
     return checked, lambda offset: original(inner(offset))
 
 
-class _Forms:
+class _IdiomRewriter:
     def __init__(self, text: str) -> None:
         self._tokens = [token for token in tokenize(text) if token.kind is not Kind.COMMENT]
         self._at = partial(token_at, self._tokens)

@@ -17,18 +17,18 @@ def replace_json_types(kind: DuckDBPyType) -> DuckDBPyType:
 
 def restore_nested_json(text: str, kind: DuckDBPyType) -> str:
     """Restores the nested JSON values in the serialized form of a value that was cast to `replace_json_types(kind)`."""
-    return _written(json.loads(text, parse_float=str.encode, parse_int=str.encode, object_pairs_hook=tuple), kind)
+    return _serialize(json.loads(text, parse_float=str.encode, parse_int=str.encode, object_pairs_hook=tuple), kind)
 
 
-def _written(value: object, kind: DuckDBPyType) -> str:
+def _serialize(value: object, kind: DuckDBPyType) -> str:
     """Serializes a parsed JSON value, in which numbers are bytes and objects are tuples of pairs."""
     if isinstance(value, bytes):
         return value.decode()
     if isinstance(value, list):
-        return "[" + ",".join(_written(item, _child_type(kind, index, "")) for index, item in enumerate(value)) + "]"
+        return "[" + ",".join(_serialize(item, _child_type(kind, index, "")) for index, item in enumerate(value)) + "]"
     if isinstance(value, tuple):
         pairs = (
-            f"{_written(name, VARCHAR)}:{_written(item, _child_type(kind, index, name))}"
+            f"{_serialize(name, VARCHAR)}:{_serialize(item, _child_type(kind, index, name))}"
             for index, (name, item) in enumerate(value)
         )
         return "{" + ",".join(pairs) + "}"

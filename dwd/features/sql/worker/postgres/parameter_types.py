@@ -31,7 +31,11 @@ _FLOAT = re.compile(rb"float\b", re.IGNORECASE)
 
 _Position: TypeAlias = Callable[[int], int]
 _Hint: TypeAlias = tuple[Node, Node | PgType, bool]
-"""A node that may be a parameter, its type or an expression of that type, and whether it is an array of those."""
+"""A type hint for a parameter.
+
+It holds a node that may be a parameter, then a type or an expression of that type. The flag says whether the parameter
+is an array of that type.
+"""
 
 
 def infer_parameter_types(query: Query, checked: Checked) -> dict[str, PgType]:
@@ -74,11 +78,11 @@ class _Inference:
             for use, source, is_array in _find_hints(node):
                 if self._is_untyped(use) and (kind := self._resolve_type(source)):
                     kind = BY_NAME.get(f"_{kind.name}", TEXT) if is_array else kind
-                    if function_name(node) not in _SAME_TYPE or self._fits(use, kind, node, place.parents):
+                    if function_name(node) not in _SAME_TYPE or self._binds_with_type(use, kind, node, place.parents):
                         self._types[use["identifier"]] = kind
         for node, place in order:
             for use in filter(self._is_untyped, operands(node) if "function_name" in node else ()):
-                fitting = (kind for kind in _COMMON if self._fits(use, kind, node, place.parents))
+                fitting = (kind for kind in _COMMON if self._binds_with_type(use, kind, node, place.parents))
                 self._types[use["identifier"]] = next(fitting, TEXT)
         return self._types
 
@@ -97,7 +101,7 @@ class _Inference:
         kind = type_of(name) if name else None
         return TEXT if kind is JSON and name != JSON.duckdb else kind
 
-    def _fits(self, use: Node, kind: PgType, call: Node, parents: tuple[Node, ...]) -> bool:
+    def _binds_with_type(self, use: Node, kind: PgType, call: Node, parents: tuple[Node, ...]) -> bool:
         """Returns whether the call binds with the parameter typed as `kind`.
 
         A comparison around a subtraction must bind too: in `modified > now() - $1`, only an interval fits.
@@ -107,12 +111,12 @@ class _Inference:
         return bool(self._type_of(node, {**self._types, use["identifier"]: kind}))
 
     def _type_of(self, node: Node, types: Mapping[str, PgType]) -> str:
-        def typed(part: Node) -> Node | None:
+        def to_typed_constant(part: Node) -> Node | None:
             kind = types.get(part.get("identifier", ""))
             # Some functions refuse NULL while they are bound, such as round() for its digits.
             return cast(constant(1 if kind.category == "N" else None), kind.duckdb) if kind else None
 
-        return self._tree.type_of(map_tree(node, typed))
+        return self._tree.type_of(map_tree(node, to_typed_constant))
 
 
 def _find_hints(node: Node) -> Iterator[_Hint]:
