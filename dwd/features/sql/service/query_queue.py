@@ -16,7 +16,7 @@ from dwd.features.sql.core.errors import Failure
 
 USER_WAITING_MAX = 64
 CROWDED = 256
-"""With this many waiting, only a user with no waiting query may join. So a few users cannot fill the queue."""
+"""From this queue length on, only users with no waiting query may join, so a few users cannot fill the queue."""
 WAITING_MAX = 512
 
 

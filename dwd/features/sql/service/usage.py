@@ -45,7 +45,7 @@ class Charges:
 
 
 class Usage:
-    """Keeps the charges of one node. As a worker it saves what has changed, so an idle node writes nothing."""
+    """Tracks one node's SQL usage per user. Only changes are saved, so an idle node writes nothing."""
 
     name = "sql.usage"
     idle_seconds = SAVE_SECONDS

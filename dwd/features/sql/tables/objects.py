@@ -175,6 +175,7 @@ class ObjectScan:
         return None
 
     def _written(self, bucket: str, page: ObjectColumns) -> bytes:
+        """Encodes a page of object columns for the query worker."""
         by_fact = dict(zip(self._facts, page.columns, strict=False))
         for sealing, mode in _MODES.items() if ObjectFact.SEALING in by_fact else ():
             written = f"[{sealing.hex().upper()}]".encode()

@@ -71,7 +71,7 @@ class Daemon:
         return order
 
     def tell(self, kind: Kind, payload: bytes | memoryview = b"", number: int = 0) -> None:
-        """Sends a result frame, blocking while the client is behind."""
+        """Sends a result frame to the daemon. Blocks until the client has consumed enough of the earlier results."""
         with self._send_lock:
             _send(self._line, kind, payload, number, LINE_BYTES_MAX[kind])
 

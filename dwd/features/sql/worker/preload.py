@@ -46,19 +46,19 @@ def preload() -> None:
     to_json(Ready(process=0, protections=frozenset()))
     to_json(Found(files=()))
     to_json(Failed(kind="", code="", message="", hint="", fields={}))
-    _rehearse()
-    _rehearse_parquet()
+    _run_warm_up_queries()
+    _warm_up_parquet()
     gc.collect()
     gc.freeze()  # a collection in a worker would copy every page that holds an object
 
 
-def _rehearse_parquet() -> None:
+def _warm_up_parquet() -> None:
     written = pa.BufferOutputStream()
     pq.write_metadata(pa.schema({"text": pa.string()}), written)
     pq.read_metadata(pa.BufferReader(written.getvalue())).schema.to_arrow_schema()
 
 
-def _rehearse() -> None:
+def _run_warm_up_queries() -> None:
     """Runs a query in each encoding. Its answers stay in a socket that nobody reads."""
     line, unread = socket.socketpair()
     daemon = Daemon()

@@ -32,7 +32,9 @@ THREADS_MAX = 1024
 UNTOUCHED_BYTES = 2 * GIB
 """The allowance for memory that is mapped but never used, such as thread stacks and allocator reserves."""
 FIRST_USER = 0x7000_0000
-"""A worker's user is this plus its pid. Distributions and container runtimes leave that range alone."""
+"""The base of the workers' user IDs: a worker's ID is this value plus its pid. Distributions and container runtimes do
+not use that range.
+"""
 NOBODY = 65534
 
 _NEW_USERS, _NEW_NETWORK = 0x1000_0000, 0x4000_0000
@@ -42,7 +44,9 @@ _MACHINES: dict[tuple[str, int], tuple[int, int, tuple[int, ...]]] = {
     ("x86_64", 8): (0xC000_003E, 56, (57, 58)),
     ("aarch64", 8): (0xC000_00B7, 220, ()),
 }
-"""By processor and size of a pointer: the audit architecture, the number of clone, and those of fork and vfork."""
+"""Maps the CPU name and pointer size to the seccomp audit architecture, the syscall number of clone, and the syscall
+numbers of fork and vfork.
+"""
 _CLONE3, _CLONE_THREAD, _X32 = 435, 0x1_0000, 0x4000_0000
 _SET_SECCOMP, _MODE_FILTER = 22, 2
 _LOAD, _IF_EQUAL, _IF_SET, _RETURN = 0x20, 0x15, 0x45, 0x06
@@ -52,12 +56,12 @@ _ALLOW, _FAIL = 0x7FFF_0000, 0x5_0000
 
 def isolate_network() -> bool:
     """Moves this process into a network without interfaces. Returns whether the kernel allowed it."""
-    if _succeeds(lambda: call("unshare", _NEW_NETWORK)):
+    if _try_step(lambda: call("unshare", _NEW_NETWORK)):
         return True
     # Some kernels grant a user namespace and then refuse its map. There is no way back from that, so a child tries.
     if (child := os.fork()) == 0:
-        os._exit(0 if _succeeds(_leave_network_unprivileged) else 1)
-    return os.waitpid(child, 0)[1] == 0 and _succeeds(_leave_network_unprivileged)
+        os._exit(0 if _try_step(_leave_network_unprivileged) else 1)
+    return os.waitpid(child, 0)[1] == 0 and _try_step(_leave_network_unprivileged)
 
 
 def enter(directory: Path, descriptors: Collection[int], *, low_priority: bool) -> set[Protection]:
@@ -70,7 +74,7 @@ def enter(directory: Path, descriptors: Collection[int], *, low_priority: bool) 
     _lower_limit(resource.RLIMIT_CORE, 0)
     _lower_limit(resource.RLIMIT_NOFILE, OPEN_FILES_MAX)
     steps: dict[Protection, Callable[[], object]] = {
-        **({Protection.LOW_PRIORITY: _yield_to_others} if low_priority else {}),
+        **({Protection.LOW_PRIORITY: _lower_priority} if low_priority else {}),
         Protection.FIRST_TO_KILL: lambda: Path("/proc/self/oom_score_adj").write_bytes(b"1000"),
         Protection.EMPTY_ROOT: lambda: os.chroot("."),
         Protection.OWN_USER: _become_own_user,
@@ -78,7 +82,7 @@ def enter(directory: Path, descriptors: Collection[int], *, low_priority: bool) 
         Protection.LANDLOCK: landlock.confine_to_working_directory,
         Protection.NO_FORKS: forbid_forks,
     }
-    protections = {protection for protection, step in steps.items() if _succeeds(step)}
+    protections = {protection for protection, step in steps.items() if _try_step(step)}
     die_with_parent()  # only now, because a change of user undoes it
     if os.getppid() != template:
         os._exit(1)
@@ -110,7 +114,7 @@ def forbid_forks() -> None:
     call("prctl", _SET_SECCOMP, _MODE_FILTER, struct.pack("HP", len(program), ctypes.addressof(code)), 0, 0)
 
 
-def _succeeds(step: Callable[[], object]) -> bool:
+def _try_step(step: Callable[[], object]) -> bool:
     try:
         step()
     except OSError:
@@ -142,7 +146,7 @@ def _lower_limit(kind: int, most: int) -> None:
     resource.setrlimit(kind, (most, most))
 
 
-def _yield_to_others() -> None:
+def _lower_priority() -> None:
     """Lowers the CPU priority. The I/O priority follows it unless it was set separately."""
     os.nice(NICE)  # first, because the next call may be missing or refused
     os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))

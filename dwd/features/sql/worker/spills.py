@@ -81,7 +81,7 @@ class Spills(AbstractFileSystem):  # type: ignore[misc]
     def read_at(self, path: str, start: int, length: int) -> bytes:
         with self._open_locked(path) as descriptor:
             end = max(start, min(start + length, self._sizes[path]))
-            plain = b"".join(self._page(path, descriptor, page) for page in _page_range(start, end))
+            plain = b"".join(self._read_page(path, descriptor, page) for page in _page_range(start, end))
         return plain[start % PAGE_BYTES :][: end - start]
 
     def write_at(self, path: str, start: int, data: bytes) -> None:
@@ -94,7 +94,7 @@ class Spills(AbstractFileSystem):  # type: ignore[misc]
                 begins = page * PAGE_BYTES
                 plain = data[max(0, begins - start) : begins + PAGE_BYTES - start]
                 if len(plain) < PAGE_BYTES:
-                    old = self._page(path, descriptor, page) if begins < size else bytes(PAGE_BYTES)
+                    old = self._read_page(path, descriptor, page) if begins < size else bytes(PAGE_BYTES)
                     plain = old[: max(0, start - begins)] + plain + old[end - begins :]
                 self._nonce += 1
                 nonce = self._nonce.to_bytes(NONCE_BYTES)
@@ -103,7 +103,7 @@ class Spills(AbstractFileSystem):  # type: ignore[misc]
                     raise OSError("a short write")
             self._sizes[path] = max(size, end)
 
-    def _page(self, path: str, descriptor: int, page: int) -> bytes:
+    def _read_page(self, path: str, descriptor: int, page: int) -> bytes:
         stored = os.pread(descriptor, STORED_BYTES, page * STORED_BYTES).ljust(STORED_BYTES)
         return self._cipher.decrypt(stored[:NONCE_BYTES], stored[NONCE_BYTES:], f"{page}{path}".encode())
 

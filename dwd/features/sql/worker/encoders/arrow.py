@@ -49,6 +49,7 @@ class ArrowEncoder:
         return self._written()
 
     def _written(self) -> bytes:
+        """Returns the bytes that were written since the last call, and clears the buffer."""
         written = self._sink.getvalue()
         self._sink.seek(0)
         self._sink.truncate()

@@ -107,5 +107,6 @@ def _join_csv(columns: list[Values], before: Values) -> memoryview:
 
 
 def _quoted(texts: Values, which: Values) -> list[Values]:
+    """Returns the row pieces that put double quotes around the texts that `which` selects."""
     quotes = pc.if_else(which, '"', "")
     return [quotes, texts, quotes]

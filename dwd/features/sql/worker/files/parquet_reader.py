@@ -186,7 +186,7 @@ def _find_common_type(source: Source, kinds: Sequence[DuckDBPyType]) -> DuckDBPy
 
 
 def _widen(name: str, own: DuckDBPyType | None, common: DuckDBPyType) -> Expression:
-    """Casts a column, and fails for a value that the cast back does not restore."""
+    """Builds a cast of a column to the `common` type. It fails for a value that would not survive a round trip."""
     if own is None or own.id == "null":
         return expression(None).cast(common)
     value = col(name)

@@ -43,7 +43,9 @@ class Rewriter:
         if "format" in self.names:
             self.names.add("quote_ident")  # for %I
         self._aliases = {token.name for index, token in enumerate(self._tokens) if self._at(index + 1).word != "."}
-        """A schema's name that also stands alone is an alias, and hides the schema's tables."""
+        """The names that occur without a following dot. If a schema's name is among them, it is an alias that hides the
+        schema's tables.
+        """
         self.edits: list[Edit] = []
         for edit in sorted(self._find_edits()):
             if not self.edits or edit.start >= self.edits[-1].end:
@@ -89,7 +91,9 @@ class Rewriter:
                 yield Edit(token.start, following.end, f" {INFORMATION_SCHEMA}." if is_table else " ")
 
     def _rewrite_cast(self, index: int) -> Iterator[Edit]:
-        """A name that is cast to regclass becomes its oid, and an oid becomes its name."""
+        """Rewrites casts to PostgreSQL's own types. A name that is cast to regclass becomes its oid, and an oid becomes
+        its name.
+        """
         cast, kind = self._at(index), self._at(self._skip_schema(index + 1))
         if kind.name == "name":
             yield Edit(kind.start, kind.end, "VARCHAR")
@@ -104,7 +108,7 @@ class Rewriter:
             yield Edit(cast.start, kind.end, ")")
 
     def _rewrite_array_literal(self, index: int) -> Iterator[Edit]:
-        """Turns '{a,b}' into DuckDB's '[a,b]', unless the translation will."""
+        """Turns '{a,b}' into DuckDB's '[a,b]'. Does nothing if the later translation step will convert the literal."""
         token = self._at(index)
         if self._is_translated:
             return
@@ -151,7 +155,7 @@ class Rewriter:
         return self._at(index - 2).word in {"any", "all"} and self._partners.get(index - 1) == index + 1
 
     def _find_operand_start(self, index: int) -> int:
-        """Returns the first token of the operand that ends with this one."""
+        """Returns the index of the first token of the operand that ends at `index`."""
         while True:
             if self._at(index).word in {")", "]"}:
                 index = self._partners.get(index, index)

@@ -3,7 +3,7 @@
 DuckDB formats the values and Arrow joins them, a whole batch at a time. Only arrays, nested JSON, and binary
 numerics and intervals go through Python one by one.
 
-Source: PostgreSQL manual, "Message Formats"; dwd.features.sql.postgres.core.parameters draws the binary forms.
+Source: PostgreSQL manual, "Message Formats"; dwd.features.sql.postgres.core.parameters shows the binary forms.
 """
 
 from __future__ import annotations
@@ -47,7 +47,9 @@ class PostgresEncoder:
         self._types = relation.types
         self._kinds = [type_of(str(kind)) for kind in relation.types]
         self._binary = expand_formats(self._binary, len(self._kinds))
-        columns = zip(map(_flatten, columns_of(relation), relation.types), self._types, self._binary, strict=True)
+        columns = zip(
+            map(_nested_to_json, columns_of(relation), relation.types), self._types, self._binary, strict=True
+        )
         return relation.project(*(_prepare(column, str(kind), binary=binary) for column, kind, binary in columns))
 
     def encode(self, batch: pa.RecordBatch) -> Encoded:
@@ -63,14 +65,15 @@ class PostgresEncoder:
         """Returns the bytes of each value, column by column."""
         columns = zip(batch.columns, self._types, self._kinds, self._binary, strict=True)
         return [
-            _written(_restore_json(column, source), kind, binary=binary) for column, source, kind, binary in columns
+            _encode_values(_restore_json(column, source), kind, binary=binary)
+            for column, source, kind, binary in columns
         ]
 
     def finish(self) -> bytes:
         return b""
 
 
-def _flatten(column: Expression, kind: DuckDBPyType) -> Expression:
+def _nested_to_json(column: Expression, kind: DuckDBPyType) -> Expression:
     """Converts a nested value to JSON. Existing JSON is preserved, because DuckDB would round its numbers."""
     if not _is_nested(kind):
         return column
@@ -111,10 +114,10 @@ def _prepare(column: Expression, source: str, *, binary: bool) -> Expression:
     return _to_text(value) if kind.name == "json" else value
 
 
-def _written(values: Values, kind: PgType, *, binary: bool) -> Values:
+def _encode_values(values: Values, kind: PgType, *, binary: bool) -> Values:
     """Returns the bytes of each value."""
     if kind.element is not None:
-        elements = iter(_written(pc.list_flatten(values), kind.element, binary=binary).to_pylist())
+        elements = iter(_encode_values(pc.list_flatten(values), kind.element, binary=binary).to_pylist())
         write = _encode_binary_array if binary else _encode_text_array
         sizes = pc.list_value_length(values).to_pylist()
         return pa.array(
@@ -180,10 +183,10 @@ def _encode_interval(text: str) -> bytes:
 
 
 def _encode_text_array(elements: list[bytes | None], _kind: PgType) -> bytes:
-    return b"{%s}" % b",".join(b"NULL" if element is None else _quoted(element) for element in elements)
+    return b"{%s}" % b",".join(b"NULL" if element is None else _quote_element(element) for element in elements)
 
 
-def _quoted(element: bytes) -> bytes:
+def _quote_element(element: bytes) -> bytes:
     if not _NEEDS_QUOTES.search(element):
         return element
     return b'"%s"' % element.replace(b"\\", b"\\\\").replace(b'"', b'\\"')

@@ -89,7 +89,10 @@ def operands(node: Node) -> Iterator[Node]:
 
 
 def map_tree(node: Node, change: Callable[[Node], Node | None]) -> Node:
-    """Returns a copy in which `change` has replaced nodes. Where it returns None, the copy descends."""
+    """Returns a copy of the tree in which each node is replaced by the result of `change`.
+
+    If `change` returns None, the node is copied and its children are visited.
+    """
 
     def copy(value: Any) -> Any:
         if isinstance(value, dict):
@@ -114,21 +117,23 @@ def fill(template: LiteralString, *given: Node) -> Node:
 
 
 def evaluate_once(expression: Node, given: Sequence[Node]) -> Node:
-    """Returns an equal expression that repeats none of the given operands that are large or volatile."""
+    """Returns an equivalent expression in which each large or volatile operand of `given` is evaluated only once."""
     known = {id(operand): operand for operand in given}
 
-    def uses(node: Node) -> list[int]:
-        return [id(node)] if id(node) in known else [use for operand in operands(node) for use in uses(operand)]
+    def find_uses(node: Node) -> list[int]:
+        return [id(node)] if id(node) in known else [use for operand in operands(node) for use in find_uses(operand)]
 
-    repeated = {use for use, count in Counter(uses(expression)).items() if count > 1 and not _may_repeat(known[use])}
+    repeated = {
+        use for use, count in Counter(find_uses(expression)).items() if count > 1 and not _may_repeat(known[use])
+    }
     if not repeated:
         return expression
     part = expression  # the smallest one with all repetitions, because a lambda can hold no unnest
-    while len(inner := [operand for operand in operands(part) if not repeated.isdisjoint(uses(operand))]) == 1:
+    while len(inner := [operand for operand in operands(part) if not repeated.isdisjoint(find_uses(operand))]) == 1:
         (part,) = inner
     if part.get("distinct"):  # its ORDER BY must repeat the argument
         return expression
-    new = _bind_variables(part, [known[use] for use in dict.fromkeys(uses(part))])
+    new = _bind_variables(part, [known[use] for use in dict.fromkeys(find_uses(part))])
     new |= {field: part[field] for field in part.keys() & {"bound_type", "postgres_kind"}}
     return map_tree(expression, lambda node: new if node is part else known.get(id(node)))
 
@@ -141,7 +146,10 @@ def _bind_variables(expression: Node, given: Sequence[Node]) -> Node:
 
 
 def render_sql(connection: duckdb.DuckDBPyConnection, query: Node) -> str:
-    """Returns the text of a query. DuckDB reads only 256 levels of JSON, so deeper expressions are printed apart."""
+    """Renders a query tree as SQL.
+
+    DuckDB reads only 256 levels of JSON, so deeper expressions are rendered separately and then inserted.
+    """
     deep = {f"#{secrets.token_hex(16)}": node for node in _find_deep_nodes(query, 0)}
     if deep:
         marks = {id(node): column(name) | {"alias": node.get("alias", "")} for name, node in deep.items()}

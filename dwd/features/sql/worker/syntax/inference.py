@@ -116,14 +116,14 @@ class TypedTree:
         """Returns the type to which DuckDB would cast each of these untyped operands, or "" if it casts to none."""
         marks = {id(part): f"?{number}" for number, part in enumerate(strings)}
 
-        def marked(part: Node) -> Node | None:
+        def mark_operand(part: Node) -> Node | None:
             if id(part) in marks:
                 return constant(marks[id(part)])
             if "identifier" in part:
                 return constant("") if isinstance(self.values[part["identifier"]], str) else self._to_typed_null(part)
             return part if part is not node and part.get("class") in _IN_SCOPE else None
 
-        expression = map_tree(node, marked) | {"bound_type": ""}
+        expression = map_tree(node, mark_operand) | {"bound_type": ""}
         if node["class"] == "SUBQUERY":
             row = {field: node[field] for field in ("class", "type", "subquery", "scope")}
             row |= {"subquery_type": "SCALAR", "comparison_type": "INVALID"}
@@ -232,7 +232,10 @@ class TypedTree:
         return self._probes[probe]
 
     def _is_allowed(self, text: str) -> bool:
-        """Returns whether the guard accepts a probe. Out of context, a WITH name could refer to a DuckDB table."""
+        """Returns whether the guard accepts a query that was generated to probe a type.
+
+        Outside its original query, the name of a WITH query could refer to one of DuckDB's own tables.
+        """
         try:
             self.parse_and_check(text)
         except DwError as error:

@@ -39,7 +39,7 @@ class Scope:
         return next((entry for entry in visible if fold_case(entry["key"]) == name), {})
 
     def query_of(self, expression: Node) -> Node:
-        """Returns a query with one column, in which the expression sees what it sees here."""
+        """Returns a query that selects only `expression`, with the tables and WITH queries of this scope visible."""
         query = select(expression)
         for scope in self.chain():
             if scope.source or scope.with_queries:
@@ -81,7 +81,10 @@ class Scopes:
         return [peer for origin in self._trace_definitions(node) for peer in self._united.get(id(origin), ())]
 
     def correlate(self, use: Node, has_column: Callable[[Scope], object]) -> None:
-        """Lets `definition` follow a column into an outer query, if no nearer scope has it."""
+        """Records which scope a column reference resolves to, so that `definition` can follow it into an outer query.
+
+        The nearest scope for which `has_column` is true is chosen.
+        """
         *table, name = map(fold_case, use["column_names"][-2:])
         chain = list(takewhile(lambda scope: name not in scope.variables, self.of(use).chain()))
         if any(self._find_column(scope, "".join(table), name) for scope in chain[1:]):
@@ -144,12 +147,12 @@ class Scopes:
                     below = Place(clause=field)
                 self._walk(child, self._add(inner) if inner else number, below)
         if kind == "SET_OPERATION_NODE" and "NAME" not in node["setop_type"]:
-            self._unite(first_select(query)["select_list"] for query in node["children"])
+            self._record_union_peers(first_select(query)["select_list"] for query in node["children"])
         elif kind == "EXPRESSION_LIST":
-            self._unite(node["values"])
+            self._record_union_peers(node["values"])
         self.order.append((node, place))
 
-    def _unite(self, rows: Iterable[list[Node]]) -> None:
+    def _record_union_peers(self, rows: Iterable[list[Node]]) -> None:
         for first, *others in zip(*rows, strict=False):
             for other in others:
                 self._united.setdefault(id(first), []).extend([other, *self._united.get(id(other), ())])

@@ -46,7 +46,9 @@ _LIKE = frozenset({"~~", "like_escape"})
 Resolve = Callable[[Node], Column | None]
 """Resolves an expression to a column that supports filter pushdown, or None."""
 Test = tuple[Column, Ranges, bool]
-"""A column, the values for which a test may be true, and whether it is true for all of those."""
+"""A parsed condition: its column, the value ranges in which it may be true, and whether it is true throughout those
+ranges.
+"""
 
 
 class Conditions:
@@ -141,7 +143,10 @@ def union_filters(filters: Iterable[Filter]) -> Filter:
 
 
 def _widen_to_fit(cases: Filter) -> Filter:
-    """Widens a filter until a scan can carry it: to one case, and then to one range for each column."""
+    """Widens a filter until it fits the size limits of a scan.
+
+    First its alternatives are merged. If too many ranges remain, each column is reduced to a single range.
+    """
     if len(cases) <= CASES_MAX and count_ranges(cases) <= RANGES_MAX:
         return cases
     merged = {column: ranges_of(cases, column) for column in cases[0] if all(column in case for case in cases)}

@@ -1,7 +1,7 @@
-"""Works out the scan of each system table from the tree of a query.
+"""Plans the scan of each system table from a query's syntax tree.
 
-A table has one scan, however often it is named: it has the columns and the rows that any of its uses needs.
-A use is narrowed by the WHERE of the SELECT that has it in its FROM, and by the ON of its own join.
+A table has one scan, however often the query refers to it. That scan returns the columns and rows that any reference
+needs. Each reference is filtered by the WHERE clause of its own SELECT, and by the ON clause of its own join.
 
 Invariant: the query gives the same result over the scan as over the whole table.
 """
@@ -24,7 +24,9 @@ from dwd.features.sql.worker.tables.constants import Constants
 
 _SELECT = "SELECT_NODE"
 _PLAIN_JOINS = frozenset({"REGULAR", "CROSS"})
-"""In other kinds, such as ASOF and POSITIONAL, the partner of a row depends on the other rows."""
+"""The join kinds that allow filter pushdown. In others, such as ASOF and POSITIONAL, a row's match depends on the other
+rows.
+"""
 _SHOWS_RIGHT = frozenset({"INNER", "LEFT", "RIGHT", "FULL", "OUTER"})
 _DROPS_RIGHT = frozenset({"INNER", "LEFT", "SEMI", "ANTI"})
 """The join types that ignore a right-hand row for which ON is never true."""
@@ -129,7 +131,7 @@ def _get_qualifiers(node: Node) -> list[str]:
 
 
 def _needs_every_column(use: _Use, tree: Node) -> bool:
-    """Returns whether a star, a position or the whole row stands for the table's columns."""
+    """Returns whether the query reads the table through a star, a positional reference or a whole-row value."""
     for node in walk_nodes(tree):
         last = (*node.get("column_names", ())[-1:], *_get_qualifiers(node)[-1:], node.get("relation_name", ""))
         if use.alias in map(str.lower, last):
@@ -151,7 +153,7 @@ def _orders_by_all(select: Node, node: Node) -> bool:
 
 
 def _find_named_buckets(tree: Node, constants: Constants) -> tuple[str, ...]:
-    """Returns the texts with which any column `bucket` is compared for equality, wherever that stands."""
+    """Returns the bucket names that the query compares for equality with any column named `bucket`, in any clause."""
     conditions = Conditions(
         constants, lambda node: _BUCKET if node.get("column_names", ("",))[-1].lower() == _BUCKET.name else None
     )

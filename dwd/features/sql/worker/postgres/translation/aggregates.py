@@ -62,13 +62,13 @@ def _sum_floats(context: Context, _: Node) -> Node:
 
 
 def _may_split(context: Context) -> bool:
-    """Returns whether several aggregates may replace this one. PIVOT allows only one."""
+    """Returns whether the current aggregate call may be replaced by several aggregates. PIVOT allows only one."""
     is_free = context.place.clause in {"select_list", "having", "modifiers", "qualify"}
     return is_free and not context.node.get("distinct") and may_repeat(context.node)
 
 
 def _sum_numerics(context: Context, value: Node) -> Node:
-    """Uses Kahan's summation, whose error does not grow with the rows."""
+    """Translates sum and avg to Kahan summation, whose rounding error does not grow with the number of rows."""
     name, like = f"f{context.node['function_name'].lower()}", context.node
     if not _may_split(context):
         return as_numeric(call(name, value, like=like))

@@ -45,7 +45,7 @@ _JSON_BOOLEAN: LiteralString = r"""regexp_replace($1::VARCHAR, '(?s)^[^tf].*',
     '#data: this jsonb value is not a boolean; use ->> and cast the text')"""
 _AMOUNT: LiteralString = """CASE WHEN abs($1) BETWEEN $2 AND 1e14 THEN round($1, 14 - floor(log10(abs($1)))::INT)
     ELSE $3 END"""
-"""Keeps a 15th digit for magnitudes of at least $2."""
+"""Rounds $1 to 15 significant digits if its magnitude is between $2 and 1e14. Otherwise the result is $3."""
 _AMOUNT_SCALE_MAX = 4
 _ROUNDED_TIME: LiteralString = "$1 + to_microseconds((microsecond($1) + $2 // 2) // $2 * $2 - microsecond($1))"
 
@@ -94,7 +94,10 @@ def _cast_by_spelling(context: Context, node: Node) -> Node | None:
 
 
 def narrow_beside_real(context: Context, node: Node) -> None:
-    """Changes the node in place: CASE, COALESCE or least() of a `real` and a `numeric` is a `real`."""
+    """Casts `numeric` operands to `real`, in place, where CASE, COALESCE, least() or greatest() mixes the two types.
+
+    PostgreSQL gives such an expression the type `real`.
+    """
     is_extreme = function_name(node) in {"greatest", "least"}
     given = (arguments(node) if is_extreme else branches(node)) if context.may_have_numerics else []
     if not any(is_numeric(context, value) for value in given):

@@ -80,7 +80,7 @@ class ColumnNames:
         table["has_two_columns"] = name == "json_each" and self._words.isdisjoint(_OF_JSON_EACH)
 
     def _derive_name(self, node: Node) -> tuple[str, bool]:
-        """Returns the name, and whether a cast keeps it."""
+        """Returns PostgreSQL's default column name for an expression, and whether an enclosing cast keeps that name."""
         word, kind = self._context.first_word(node), node["type"]
         if kind == "OPERATOR_CAST" and word != "date":
             name, is_kept = self._derive_name(node["child"])
@@ -157,7 +157,7 @@ def check_recursive_query(context: Context, node: Node) -> None:
 
 
 def format_result(context: Context) -> None:
-    """Pads char(n), and writes a row as text."""
+    """Formats the result columns in place: pads char(n) values, and converts row values to text."""
     query = context.tree
     for index, item in enumerate(query.get("select_list", ())):
         bare, name = item | {"alias": ""}, {"alias": name_of(item)}

@@ -84,7 +84,7 @@ def _compare_rows(context: Context, how: str, rows: list[list[Node]]) -> Node | 
     if not left or any(len(row) != len(left) for row in others) or "DISTINCT" in how or "BETWEEN" in how:
         return None
 
-    def test(kind: str, first: Node, second: Node) -> Node:
+    def build_comparison(kind: str, first: Node, second: Node) -> Node:
         first, second = (dict(side) if context.is_untyped(side) else side for side in (first, second))
         node = {"class": "COMPARISON", "type": kind, "left": first, "right": second}
         coerce_operands(context, node)
@@ -92,13 +92,19 @@ def _compare_rows(context: Context, how: str, rows: list[list[Node]]) -> Node | 
 
     if "THAN" not in how:
         row_tests = [
-            conjunction("AND", *(test(_EQUAL, *pair) for pair in zip(left, row, strict=True))) for row in others
+            conjunction("AND", *(build_comparison(_EQUAL, *pair) for pair in zip(left, row, strict=True)))
+            for row in others
         ]
         return fill("NOT $1" if "NOT" in how else "$1", conjunction("OR", *row_tests))
     *pairs, last = zip(left, others[0], strict=True)
-    result = test(how, *last)
+    result = build_comparison(how, *last)
     for pair in reversed(pairs):
-        result = fill("$1 OR $2 AND $3", test(how.removesuffix("OREQUALTO"), *pair), test(_EQUAL, *pair), result)
+        result = fill(
+            "$1 OR $2 AND $3",
+            build_comparison(how.removesuffix("OREQUALTO"), *pair),
+            build_comparison(_EQUAL, *pair),
+            result,
+        )
     return result
 
 

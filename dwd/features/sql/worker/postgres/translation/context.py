@@ -111,7 +111,7 @@ class Context(TypedTree):
         return isinstance(self.value(node), str)
 
     def is_null(self, node: Node) -> bool:
-        """Returns whether the expression is known to be NULL. During Describe, every parameter is."""
+        """Returns whether the expression is known to be NULL. During Describe, every parameter counts as NULL."""
         if node["class"] == "CAST":
             return self.is_null(node["child"])
         if function_name(node) == "||":
@@ -134,7 +134,10 @@ class Context(TypedTree):
         return text
 
     def make_string(self, text: str | None, origin: Node) -> Node:
-        """Returns a node for a string that was derived from `origin`. What came as a parameter stays a parameter."""
+        """Returns a node for a string that was derived from `origin`.
+
+        If `origin` contains a parameter, the result is a parameter too, and never a literal.
+        """
         if text is None or not any("identifier" in part for part in walk_nodes(origin)):
             return constant(text)
         return origin if self.value(origin) == text else self.make_parameter(text)
@@ -169,13 +172,13 @@ class Context(TypedTree):
         return {name for (name,) in self.connection.execute(sql).fetchall()}
 
     def is_filter(self) -> bool:
-        """Returns whether NULL and false have the same effect where the current node stands."""
+        """Returns whether the current node is in a filter condition, where NULL and false have the same effect."""
         in_condition = self.place.clause in {"where_clause", "condition", "having"}
         return in_condition and all(parent["class"] == "CONJUNCTION" for parent in self.place.parents)
 
 
 def table_of(context: Context, scope: Scope, use: Node) -> Node:
-    """Returns the table of the scope that has the column, or an empty node."""
+    """Returns the table in `scope` that the column reference `use` belongs to, or an empty node."""
     *qualifier, name = map(fold_case, use["column_names"][-2:])
     for table in tables_of(scope.source):
         if qualifier in ([], [fold_case(alias_of(table))]):

@@ -1,4 +1,7 @@
-"""Translates the operators and functions on `json` and `jsonb`. The rewriting has renamed ->, #> and #>>."""
+"""Translates the operators and functions on `json` and `jsonb`.
+
+`Rewriter` has already renamed the operators ->, #> and #>> to ~>, ~/> and ~/>>.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +38,10 @@ _WITH_LENGTHS: LiteralString = r"""list_transform(regexp_extract_all($1, '"(?:[^
     WHEN prefix("#token", '"') THEN printf('"%010d', strlen("#token" ->> '$')) || "#token"[2:]
     ELSE "#token" END)"""
 _SORTED: LiteralString = r"""regexp_replace(json_normalize($1::JSON), '"\d{10}((?:[^"\\]|\\.)*")', '"\1', 'g')"""
-"""Shorter keys come first in `jsonb`, so each string begins with its length while DuckDB sorts the keys."""
+"""Sorts object keys as `jsonb` does, shorter keys first.
+
+Each string of the input is prefixed with its length for the sort. The prefixes are removed afterward.
+"""
 _UNSIGNED_ZEROS: LiteralString = r"""
     regexp_replace($1, '("(?:[^"\\]|\\.)*")|-(0(?:\.0+)?(?:[,\]}]|$))', '\1\2', 'g')"""
 _AS_WRITTEN: LiteralString = f"""CASE WHEN $1 IS NULL OR $1[1] NOT IN ('[', '{{') THEN $1

@@ -1,7 +1,8 @@
-"""Keeps an expression from failing on the rows for which CASE, COALESCE, AND, OR or FILTER does not reach it.
+"""Prevents errors in expressions that CASE, COALESCE, AND, OR or FILTER should have skipped for a row.
 
-DuckDB turns a subquery into a join, which it computes for all rows before the expression around it. A *guard* is one
-of the conditions under which that expression needs the subquery. Each is repeated where the join can see it.
+DuckDB turns a subquery into a join, which it computes for all rows before the enclosing expression. A *guard* is one of
+the conditions under which the enclosing expression needs the subquery. This module repeats each guard where the join
+can see it.
 """
 
 from __future__ import annotations
@@ -103,10 +104,10 @@ class _GuardInserter:
                 if _may_fail(field):
                     _replace(field, _apply_guards(guards, field))
         if _may_fail(node["subquery"]) or self._may_have_several_rows(node):
-            self._filter(query, node, guards)
+            self._wrap_with_guards(query, node, guards)
 
-    def _filter(self, query: Node, node: Node, guards: Guards) -> None:
-        """Moves the node into a subquery of its own, which DuckDB joins only with the rows that pass."""
+    def _wrap_with_guards(self, query: Node, node: Node, guards: Guards) -> None:
+        """Wraps the node in a new subquery, which DuckDB joins only with the rows that pass the guards."""
         guards = tuple(takewhile(lambda part: self._may_move(query, part), guards))
         if not guards or not self._may_move(query, node.get("child", {})):
             return
@@ -129,10 +130,11 @@ class _GuardInserter:
         return not is_rolled_up and all(self._may_move(query, part) for part in operands(node))
 
     def _copy_for_subquery(self, query: Node, expression: Node) -> Node:
-        """Returns a copy that means the same in a subquery.
+        """Returns a copy of the expression that keeps its meaning when it is moved into a subquery.
 
-        There, DuckDB does not recognize a computed key of GROUP BY, so it becomes any_value(). An aggregate belongs to
-        the outer query only if it uses an outer column, so count(*) gets a FILTER on one that is always true.
+        Inside a subquery, DuckDB does not recognize a computed GROUP BY key, so the key is wrapped in any_value(). An
+        aggregate belongs to the outer query only if it uses an outer column. So count(*) gets an always-true FILTER on
+        an outer column.
         """
 
         def change(node: Node) -> Node | None:
@@ -223,7 +225,7 @@ def _guarded_operands(node: Node) -> Iterator[tuple[Node, Guards]]:
 
 
 def _apply_guards(guards: Guards, value: Node) -> Node:
-    """Nests the guards, because each may fail unless those before it hold."""
+    """Wraps `value` in one CASE per guard. They are nested because a guard may fail unless the earlier guards hold."""
     for guard in reversed(guards):
         value = fill("CASE WHEN $1 THEN $2 END", guard, value) | {"is_guard": True}
     return copy_tree(value)

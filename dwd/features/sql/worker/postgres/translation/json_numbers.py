@@ -1,7 +1,7 @@
-"""Keeps the digits of numbers in JSON, which DuckDB's functions would pass through a double.
+"""Preserves the exact digits of JSON numbers, which DuckDB's functions would round by converting them to doubles.
 
-In a document with a number that would change, the numbers pass as strings that begin with a NUL character.
-PostgreSQL extracts no such string.
+If a document has a number that would change, its numbers are temporarily replaced by strings that begin with NUL. These
+cannot be confused with real values, because PostgreSQL never extracts a string that contains NUL.
 """
 
 from __future__ import annotations

@@ -29,7 +29,9 @@ _BYTE_ESCAPE = re.compile(rb"\\(\\|[0-3][0-7]{2}|)")
 _STRING_ESCAPE = re.compile(r"''|\\(?:[0-7]{1,3}|x[0-9a-fA-F]{1,2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|.)", re.DOTALL)
 _CONTROLS = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
 _EXACT_WITH_EXPONENT = re.compile(r"\d{1,22}|.{1,18}")
-"""Longer numbers are held as DOUBLEs, because their products would overflow a DECIMAL."""
+"""Matches numbers that are short enough to be held as DECIMALs. Longer numbers become DOUBLEs, because their products
+would overflow a DECIMAL.
+"""
 
 
 def translate_literal(context: Context, node: Node) -> Node | None:
@@ -48,30 +50,30 @@ def translate_literal(context: Context, node: Node) -> Node | None:
             text = _STRING_ESCAPE.sub(_unescape, written[2:-1])
             return constant(text.encode("utf-16", "surrogatepass").decode("utf-16"))
         except (ValueError, OverflowError):
-            raise _invalid("string", written) from None
+            raise _invalid_literal_error("string", written) from None
     return None
 
 
 def coerce_operands(context: Context, node: Node) -> None:
-    """Reads the untyped operands of a node as the types that it would give them."""
+    """Parses a node's untyped string operands, in place, as the types to which they would be implicitly cast."""
     strings = [arg for arg in operands(node) if context.is_untyped(arg) and _DIFFERS.search(str(context.value(arg)))]
     if strings and node["class"] == "COMPARISON" and all(context.kind(arg) == "text" for arg in operands(node)):
         return
     for arg, target in zip(strings, context.implicit_casts(node, strings) if strings else (), strict=True):
         if kind_of(target) in {"int", "decimal", "bytea", "array", "date", "timestamp", "timestamptz"}:
-            _give_type(context, arg, target)
+            _coerce_in_place(context, arg, target)
 
 
 def coerce_values(context: Context, table: Node) -> None:
     """Coerces the untyped strings in each column of VALUES to that column's type."""
     for column in zip(*table["values"], strict=False):
         for cell in filter(context.is_untyped, column) if any(map(context.is_jsonb, column)) else ():
-            _give_type(context, cell, "JSONB")
+            _coerce_in_place(context, cell, "JSONB")
         if not all(map(context.is_untyped, column)):
             coerce_operands(context, call("list_value", *column))
 
 
-def _give_type(context: Context, node: Node, target: str) -> None:
+def _coerce_in_place(context: Context, node: Node, target: str) -> None:
     new = coerce_untyped(context, dict(node), target)
     node.clear()
     node.update(new)
@@ -97,7 +99,7 @@ def parse_literal(context: Context, text: str, target: str, origin: Node) -> Nod
             return as_kind(kind, cast(context.make_string(_format_jsonb(document), origin), "JSON"))
         plain = _normalize(text, kind)
     except (ValueError, ArithmeticError):
-        raise _invalid(kind, text) from None
+        raise _invalid_literal_error(kind, text) from None
     value = cast(context.make_string(plain, origin), _fit_decimal([plain]) if kind == "decimal" else target)
     return fill("$1 + to_microseconds(1)", value) if kind.startswith("time") and _ROUNDS_UP.search(text) else value
 
@@ -117,10 +119,10 @@ def build_typed_array(context: Context, texts: list[str | None], element: str, o
 def _normalize(text: str, kind: str) -> str:
     """Rewrites a literal so that DuckDB parses the same value as PostgreSQL."""
     if kind == "int" and NUMBER.fullmatch(text) and not set(text).isdisjoint(".eE"):
-        raise _invalid("integer", text)
+        raise _invalid_literal_error("integer", text)
     if kind == "decimal":
         if not NUMBER.fullmatch(text):
-            raise _invalid("finite number", text)
+            raise _invalid_literal_error("finite number", text)
         return f"{Decimal(text):f}"
     if kind == "bool":
         return str(BOOLEANS.get(text.strip().lower(), text))
@@ -177,6 +179,6 @@ def _unescape(match: re.Match[str]) -> str:
     return chr(int(escape[1:], 16)) if escape[0] in "uU" else _CONTROLS.get(escape, escape)
 
 
-def _invalid(kind: str, text: str) -> DwError:
+def _invalid_literal_error(kind: str, text: str) -> DwError:
     hint = "check the value, or cast it to the type that you mean"
     return Failure.CONVERSION.error(f"{text[:80]!r} is not a valid {kind}", hint=hint)

@@ -56,7 +56,9 @@ def add_overflow_checks(query: Node) -> Node:
 
 
 def _build_underflow_tests(node: Node, terms: list[Node]) -> Iterator[Node]:
-    """Yields a test for each product in a chain: it is zero, although none of its factors is."""
+    """Yields an underflow test for each product in a chain. The test is true if the product is zero although no factor
+    is zero.
+    """
     if any(node is part for part in terms):
         return
     parts = arguments(node)

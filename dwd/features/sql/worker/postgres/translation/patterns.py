@@ -178,7 +178,11 @@ def _refuse_skipped_groups(pattern: str) -> None:
 
 
 def _check_empty_matches(context: Context, subject: Node, pattern: Node, flags: Node) -> tuple[Node, Node, Node]:
-    """Checks operands that replace or split at each match. The engines differ on an empty match after another one."""
+    """Adds a check for patterns that are used to replace or split at every match.
+
+    The query fails if the pattern finds both empty and non-empty matches. PostgreSQL and RE2 disagree on an empty match
+    that follows another match.
+    """
     text, letters = context.constant_text(pattern), (context.constant_text(flags) or "").replace("g", "")
     probe = "SELECT NOT regexp_matches('', ?::VARCHAR)"
     if "l" in letters or (text and context.connection.execute(probe, [text]).fetchall()[0][0]):
@@ -214,9 +218,10 @@ def _ends_with_anchor(pattern: str) -> bool:
 
 
 def _expand(pattern: str, mark: str) -> tuple[list[str], list[str]]:
-    """Expands a pattern by each choice of alternatives and each count of a group. Quantifiers get the `mark`.
+    """Expands a pattern into one variant for each choice of alternatives and each repetition count of a group.
 
-    The second list has patterns that find more repetitions of a group than the first one covers.
+    `mark` is appended to quantifiers, and is "?" to make them non-greedy. Returns the variants, and patterns that
+    detect text with more repetitions than the variants cover.
     """
     groups: list[list[list[list[str]]]] = [[[]]]  # open groups > alternatives > atoms > expansions
     characters, too_long = set[str](), list[str]()
@@ -278,7 +283,7 @@ def _convert_piece(piece: str, *, by_line: bool) -> str:
 
 
 def _number_groups(context: Context, pattern: Node) -> range:
-    """Returns the numbers of the groups that capture. Without any, the whole match is the only one."""
+    """Returns the numbers of the capture groups. If there are none, returns only 0, which is the whole match."""
     count = _PIECE.findall(context.required_text(pattern, "pattern with groups") or "").count("(")
     return range(min(count, 1), count + 1)
 

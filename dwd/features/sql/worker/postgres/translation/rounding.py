@@ -34,7 +34,10 @@ _TAKES_FLOATS = re.compile(
 
 
 def is_numeric(context: Context, node: Node) -> bool:
-    """Returns whether the node is a `numeric` held as a DOUBLE. It binds a type only if the syntax allows that."""
+    """Returns whether the node is a `numeric` held as a DOUBLE.
+
+    DuckDB is asked for the type only if the node's syntax could produce such a value.
+    """
     return context.may_have_numerics and _may_be_numeric(context, node) and context.kind(node) == "numeric"
 
 
@@ -66,7 +69,7 @@ def as_float(context: Context, value: Node) -> Node:
 
 
 def round_operands(context: Context, node: Node) -> None:
-    """Rounds, in place, the operands and keys of an expression that are not its terms."""
+    """Rounds an expression's operands and keys in place, except the arithmetic terms that `_find_terms` returns."""
     if node["class"] == "CAST" or node["type"] in {"OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL"}:
         return
     terms = set() if node.get("distinct") else set(map(id, _find_terms(node)))

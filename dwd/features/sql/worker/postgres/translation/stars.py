@@ -1,6 +1,6 @@
 """Expands `*` where PostgreSQL's columns differ from DuckDB's: USING keys come first, and names may repeat.
 
-It also does so where a column is a quotient or an average, so that it can be rounded.
+It also expands `*` if a column is a quotient or an average, so that the column can be rounded.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class _Column(NamedTuple):
 
 
 def expand_stars(context: Context, query: Node) -> None:
-    """Changes the select list in place. A star with DuckDB's additions, such as EXCLUDE, stays."""
+    """Expands the stars of a select list in place. A star with DuckDB extensions, such as EXCLUDE, is left alone."""
     items, scope = query["select_list"], context.scopes.of(query)
     _require_clear_order(query, _ambiguous_names(query))
     if not any(map(is_plain_star, items)):

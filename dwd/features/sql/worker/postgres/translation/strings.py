@@ -32,7 +32,7 @@ _CODECS: Mapping[tuple[str, str], LiteralString] = {
 }
 
 
-def _concatenate(context: Context, *given: Node) -> Node:
+def _translate_concat_operator(context: Context, *given: Node) -> Node:
     if "bytea" in map(context.kind, given):
         return fill("$1 || $2", *(coerce_untyped(context, side, "BLOB") for side in given)) | {"bound_type": "BLOB"}
     if "text" not in map(context.kind, given):
@@ -41,7 +41,7 @@ def _concatenate(context: Context, *given: Node) -> Node:
     return call("||", *texts, like=context.node) | {"bound_type": "VARCHAR"}
 
 
-def _concat(context: Context, *given: Node) -> Node:
+def _translate_concat_call(context: Context, *given: Node) -> Node:
     texts = (arg if context.kind(arg) in {"", "date"} else format_as_text(context, arg) for arg in given)
     return call(function_name(context.node), *texts, like=context.node)
 
@@ -89,7 +89,7 @@ def _format(context: Context, form: Node, *given: Node) -> Node | None:
     return call("concat", *parts)
 
 
-def _recode(context: Context, value: Node, codec: Node) -> Node | None:
+def _translate_codec(context: Context, value: Node, codec: Node) -> Node | None:
     name, text = function_name(context.node), context.required_text(codec, "name of an encoding")
     if text is None:
         return cast(constant(None), "BLOB" if name in {"decode", "convert_to"} else "VARCHAR")
@@ -111,7 +111,7 @@ def _to_hex(context: Context, number: Node) -> Node:
     return fill("right(lower(hex($1)), $2)", number, constant(8 if context.type_of(number) == "INTEGER" else 32))
 
 
-def _type_name(context: Context, value: Node) -> Node:
+def _translate_typeof(context: Context, value: Node) -> Node:
     name = "unknown" if context.is_untyped(value) else type_of(context.type_of(value)).spelled
     name = {"numeric": "numeric", "decimal": "numeric", "jsonb": "jsonb"}.get(context.kind(value), name)
     return fill("if($1 IS NULL, $2, $2)", value, constant(name))  # the operand may be the query's only aggregate
@@ -122,8 +122,8 @@ def _make_join_rule(pieces: LiteralString) -> Callable[[Context, Node], Node]:
 
 
 RULES: Rules = {
-    "||(_, _)": _concatenate,
-    "concat concat_ws(_, ...)": _concat,
+    "||(_, _)": _translate_concat_operator,
+    "concat concat_ws(_, ...)": _translate_concat_call,
     "substring substr(_, _, _?)": _translate_substring,
     "split_part(_, _, _)": _split_part,
     "format(_, ...)": _format,
@@ -143,9 +143,9 @@ RULES: Rules = {
     "to_hex(int)": _to_hex,
     "quote_literal(_)": lambda context, value: fill(_QUOTED, as_text(context, value)),
     "quote_nullable(_)": lambda context, value: fill(_CONVERSIONS["L"], as_text(context, value)),
-    "encode decode convert_to convert_from(_, _)": _recode,
+    "encode decode convert_to convert_from(_, _)": _translate_codec,
     "sha256(_)": _translate_sha256,
-    "pg_typeof(_)": _type_name,
+    "pg_typeof(_)": _translate_typeof,
     "pg_size_pretty(_)": template_rule("""CASE WHEN abs($1) < 10240 THEN $1 || ' bytes'
         WHEN abs($1) < 10239.5 * 2 ^ 10 THEN round($1 / 2 ^ 10)::BIGINT || ' kB'
         WHEN abs($1) < 10239.5 * 2 ^ 20 THEN round($1 / 2 ^ 20)::BIGINT || ' MB'

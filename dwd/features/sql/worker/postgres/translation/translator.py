@@ -84,11 +84,11 @@ def translate_query(
     tree, names = context.parse_and_check(text)
     values = {use["identifier"]: context.values[use["identifier"]] for use in names.parameters}
 
-    def original(offset: int) -> int:
+    def to_original_position(offset: int) -> int:
         source_offset = _find_source_offset(offset, tree, context.tree)
         return 0 if source_offset is None else position(source_offset)
 
-    return replace(checked, text=text, tree=tree, values=values, edits=()), original
+    return replace(checked, text=text, tree=tree, values=values, edits=()), to_original_position
 
 
 def _apply_rules(context: Context, checked: Checked, position: Position) -> Context:
@@ -137,7 +137,7 @@ def _translate(context: Context, node: Node) -> None:
 
 
 def _flatten_operands(node: Node) -> list[Node]:
-    """Returns the operands, and the fields of those that are rows."""
+    """Returns the node's operands, followed by the fields of any operand that is a row."""
     given = list(operands(node))
     return given + [field for arg in given if function_name(arg) == "row" for field in _flatten_operands(arg)]
 
@@ -177,7 +177,7 @@ def _guess_kind(context: Context, node: Node) -> str:
 
 
 def _find_source_offset(offset: int, tree: Node, source: Node) -> int | None:
-    """Turns the offset of a node in the printed text into that of the node from which it was printed."""
+    """Maps an offset in the generated SQL to the offset of the corresponding node in the untranslated query."""
 
     def label(node: Node) -> object:
         return node.get("type"), node.get("column_names"), node.get("function_name")
