@@ -1,4 +1,4 @@
-"""Remembers when the cluster's keyring was last rotated, for the policy on the age of keys."""
+"""Records when the cluster's keyring was last rotated, so that the age of keys can be checked against policy."""
 
 from __future__ import annotations
 

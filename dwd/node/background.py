@@ -206,10 +206,10 @@ class Background:
         self.workers.quiet.add_condition(self.healing.queue.is_idle)
         _ = self.tasks.spawn(self.workers.quiet.run(), name="quiet")
 
-    def _run(self, *workers: Worker | None, pace: float = PACE_DEFAULT, wakes_on: Iterable[Part] = ()) -> None:
-        """Starts workers, and wakes them whenever one of these parts of the control group changes.
+    def _start(self, *workers: Worker | None, pace: float = PACE_DEFAULT, wakes_on: Iterable[Part] = ()) -> None:
+        """Starts workers, and wakes them whenever a part of the control state listed in `wakes_on` changes.
 
-        `PACE_FULL` is for those that mostly wait for other nodes, and whose delay puts a group at risk.
+        `PACE_FULL` is for workers that mostly wait for other nodes, and whose delay puts a group at risk.
         """
         for worker in filter(None, workers):
             self.workers.add(worker, pace=pace)
@@ -234,16 +234,16 @@ class Background:
             on_removed=on_removed,
         )
         host = self.storage.host
-        self._run(removal, self.finder, self.storage.monitor, TrimWorker())
-        self._run(*host.upkeep)
-        self._run(host.scrub, self.copy, pace=PACE_FULL)
+        self._start(removal, self.finder, self.storage.monitor, TrimWorker())
+        self._start(*host.upkeep)
+        self._start(host.scrub, self.copy, pace=PACE_FULL)
         if isinstance(host, ProcessHost):
             host.on_restart = partial(self.workers.wake, self.storage.monitor.name)
 
     def _start_cluster_workers(self, addresses: NodeAddresses) -> None:
         context, meta = self.node_context, self.metadata.client
         node, clock, blocks = context.identity.node_id, context.clock, context.settings.blocks
-        self._run(
+        self._start(
             AnnounceWorker(
                 node=node,
                 meta=meta,
@@ -259,14 +259,14 @@ class Background:
             FenceWorker(local=self.storage.fragments, meta=meta),
             wakes_on=WATCHED,
         )
-        self._run(
+        self._start(
             RetireWorker(meta=meta, clock=clock, after_seconds=blocks.layout_retire_seconds),
             reporter(node, meta, self.metadata.host, self.healing, clock),
             FenceSweeper(meta=meta, clock=clock),
             self.survival.autopilot,
             self.survival.maintenance,
         )
-        self._run(self.runner, pace=PACE_FULL, wakes_on=frozenset({Part.JOBS}))
+        self._start(self.runner, pace=PACE_FULL, wakes_on=frozenset({Part.JOBS}))
 
     def _start_metadata_workers(self) -> None:
         context, meta, host = self.node_context, self.metadata.client, self.metadata.host
@@ -280,9 +280,9 @@ class Background:
             clock=clock,
             rng=context.rng,
         )
-        self._run(membership, pace=PACE_FULL, wakes_on=WATCHED)
-        self._run(LivenessWorker(node=node, client=meta, host=host, clock=clock), pace=PACE_FULL)
-        self._run(
+        self._start(membership, pace=PACE_FULL, wakes_on=WATCHED)
+        self._start(LivenessWorker(node=node, client=meta, host=host, clock=clock), pace=PACE_FULL)
+        self._start(
             self.shards.gauges,
             self.shards.balancer,
             Resharder(
@@ -298,9 +298,11 @@ class Background:
             wakes_on=WATCHED,
         )
         leaderships, loads = GrpcLeaderships(node, host, channels, clock), self.shards.balancer.notable_loads
-        self._run(LeadershipWorker(client=meta, leaderships=leaderships, loads=loads, clock=clock))
-        self._run(ClaimsWorker(meta=meta, clock=clock), DeletionWorker(client=meta, clock=clock))
-        self._run(ScanWorker(host=host, audit=self.metadata.audit, clock=clock, passes=context.passes), pace=SCAN_PACE)
+        self._start(LeadershipWorker(client=meta, leaderships=leaderships, loads=loads, clock=clock))
+        self._start(ClaimsWorker(meta=meta, clock=clock), DeletionWorker(client=meta, clock=clock))
+        self._start(
+            ScanWorker(host=host, audit=self.metadata.audit, clock=clock, passes=context.passes), pace=SCAN_PACE
+        )
         checkpoints = CheckpointWorker(
             node=node,
             host=host,
@@ -310,24 +312,26 @@ class Background:
             clock=clock,
             rescan=partial(self.workers.wake, ScanWorker.name),
         )
-        self._run(checkpoints, pace=PACE_FULL)
+        self._start(checkpoints, pace=PACE_FULL)
 
     def _build_pin_guard(self) -> PinGuard:
         return PinGuard(self.object_context.pins.ask_cluster, self.node_context.clock)
 
     def _start_object_workers(self) -> None:
         context, meta = self.node_context, self.metadata.client
-        self._run(*lifecycle_workers(meta, self.catalogue, self.store, self.tiers, context.clock, context.passes))
-        self._run(*notification_workers(context, meta, self.tasks), pace=PACE_FULL, wakes_on=WATCHED)
-        self._run(VaultWorker(meta, context.keyring, context.clock), pace=PACE_FULL, wakes_on=frozenset({Part.BUCKETS}))
+        self._start(*lifecycle_workers(meta, self.catalogue, self.store, self.tiers, context.clock, context.passes))
+        self._start(*notification_workers(context, meta, self.tasks), pace=PACE_FULL, wakes_on=WATCHED)
+        self._start(
+            VaultWorker(meta, context.keyring, context.clock), pace=PACE_FULL, wakes_on=frozenset({Part.BUCKETS})
+        )
 
     def _start_block_workers(self) -> None:
         clock, view = self.node_context.clock, self.metadata.client.view
-        self._run(self.healing.walker, wakes_on=WATCHED)
-        self._run(self.healing.worker, pace=PACE_FULL)  # the devices pace it: dwd.blocks.devices.pacing
+        self._start(self.healing.walker, wakes_on=WATCHED)
+        self._start(self.healing.worker, pace=PACE_FULL)  # the devices pace it: dwd.blocks.devices.pacing
         self.healing.queue.on_offer = partial(self.workers.wake, self.healing.worker.name)
         watch_repair_pace(view, self.storage, self.node_context.identity.node_id)
-        self._run(
+        self._start(
             RepairLogWorker(self.healing.ledger, clock),
             SampleWorker(
                 catalogue=self.catalogue,

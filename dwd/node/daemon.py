@@ -87,7 +87,7 @@ class Daemon:
         node_context = load_context(self._settings, self._ports, self._fail)
         stack.callback(node_context.claim.release)
         stack.callback(supersede_if_fenced, node_context)
-        tasks = await stack.enter_async_context(Tasks("node", self._task_failed))
+        tasks = await stack.enter_async_context(Tasks("node", self._on_task_failed))
         lag = LoopLag(node_context.clock)
         _ = tasks.spawn(lag.run(), name="loop lag")
         disk = await start_disk_monitor(node_context, tasks)
@@ -131,7 +131,7 @@ class Daemon:
         self._shutdown = shutdown
         self._readiness = tasks.spawn(self._report_ready(node_context, listeners), name="readiness")
         if self._notifier.ping_seconds:
-            _ = tasks.spawn(self._ping(), name="watchdog")
+            _ = tasks.spawn(self._ping_watchdog(), name="watchdog")
 
     async def stop(self) -> None:
         """Begins a graceful shutdown, and then stops all started components in reverse order."""
@@ -159,7 +159,7 @@ class Daemon:
             _log.critical("fatal error, stopping this node", error=str(error), exc_info=error)
         self._on_stop()
 
-    def _task_failed(self, name: str, error: BaseException) -> None:
+    def _on_task_failed(self, name: str, error: BaseException) -> None:
         _log.error("a node task failed", task=name)
         self._fail(error)
 
@@ -181,7 +181,7 @@ class Daemon:
         self._notifier.report_ready(f"node {node_context.settings.node.name} is serving S3 on {listeners.addresses.s3}")
         _log.info("ready")
 
-    async def _ping(self) -> None:
+    async def _ping_watchdog(self) -> None:
         while True:
             self._notifier.ping_watchdog()
             await asyncio.sleep(self._notifier.ping_seconds)

@@ -82,7 +82,10 @@ def feature_context(
 
 
 def _list_components(background: Background) -> Iterator[object]:
-    """Yields what `FeatureContext.get` finds. `listeners` adds the S3 server, its credentials, and the addresses."""
+    """Yields the components that features can look up with `FeatureContext.get`.
+
+    The `listeners` module later adds the S3 server, its credentials, and the addresses.
+    """
     node, metadata = background.node_context, background.metadata
     yield from (section for _, section in node.settings if isinstance(section, Section))
     yield from (node.identity, node.descriptors, node.ports.alert_rules, installation_of(node))

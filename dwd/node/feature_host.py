@@ -20,7 +20,7 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import UNTIL_CHANGE, Progress, Worker, read_quiet_seconds
 
 UNUSED_SECONDS = 30.0
-"""A worker that is not in use tests its condition this often, and whenever the control group changes."""
+"""How often a worker that is not loaded checks whether it is needed. Control group changes also trigger a check."""
 
 
 def preload_features(features: Iterable[Feature]) -> None:
@@ -44,7 +44,11 @@ async def start_features(context: FeatureContext, features: Iterable[Feature]) -
 async def start_workers(
     context: FeatureContext, features: Iterable[Feature], *, before_drain: AsyncExitStack, after_drain: AsyncExitStack
 ) -> None:
-    """Runs the declared workers. The stacks unwind before and after the listeners drain, and stop them."""
+    """Starts the workers that the features declare.
+
+    Workers that call the listeners stop when `before_drain` unwinds, before the listeners drain. The others stop when
+    `after_drain` unwinds.
+    """
     specs = [spec for feature in features for spec in feature.workers if spec.exists(context)]
     await after_drain.enter_async_context(_run_workers(context, (item for item in specs if not item.calls_listeners)))
     await before_drain.enter_async_context(_run_workers(context, (item for item in specs if item.calls_listeners)))
@@ -73,7 +77,7 @@ async def _run_workers(context: FeatureContext, specs: Iterable[WorkerSpec]) -> 
 
 
 class LazyWorker:
-    """Implements `Worker`. It idles until its condition holds, and then delegates to the real worker."""
+    """A `Worker` that idles until `spec.when` returns True, and then builds and runs the real worker."""
 
     def __init__(self, spec: WorkerSpec, context: FeatureContext) -> None:
         self.name, self.spec, self._context = spec.name, spec, context

@@ -28,14 +28,18 @@ from dwd.runtime.config.values import Address
 def installation_of(node_context: NodeContext) -> Installation:
     settings = node_context.settings
     section = settings.postgres
-    postgres = _listener("postgres", section.listen, settings.tls.postgres_certificate, proxied=section.tls_proxy)
+    postgres = _describe_listener(
+        "postgres", section.listen, settings.tls.postgres_certificate, proxied=section.tls_proxy
+    )
     return Installation(
         name=settings.node.name,
         data=settings.node.data_dir,
         devices=tuple(device.path for device in settings.devices),
         listeners=(
-            _listener("s3", settings.listen.s3, settings.tls.s3_certificate),
-            _listener("admin", settings.listen.admin, settings.tls.admin_certificate, proxied=settings.rest.tls_proxy),
+            _describe_listener("s3", settings.listen.s3, settings.tls.s3_certificate),
+            _describe_listener(
+                "admin", settings.listen.admin, settings.tls.admin_certificate, proxied=settings.rest.tls_proxy
+            ),
             *([postgres] if section.enabled else []),
         ),
         loopback=settings.advertise.is_loopback,
@@ -56,7 +60,10 @@ def s3_listener(settings: Settings) -> S3Listener:
 
 @cache
 def process_fallbacks() -> tuple[Fallback, ...]:
-    """Returns the fallbacks that this process uses. It blocks. Raises OSError when descriptors have run out."""
+    """Returns the slower fallbacks that this process uses because the platform lacks a fast path.
+
+    This call blocks. Raises OSError if file descriptors have run out.
+    """
     with socket.socket() as connection:
         works = {
             Fallback.GATHERED_WRITES: hasattr(os, "pwritev"),
@@ -73,7 +80,7 @@ def process_fallbacks() -> tuple[Fallback, ...]:
     return tuple(fallback for fallback, fast in works.items() if not fast)
 
 
-def _listener(name: str, address: Address, certificate: Path | None, *, proxied: bool = False) -> Listener:
+def _describe_listener(name: str, address: Address, certificate: Path | None, *, proxied: bool = False) -> Listener:
     return Listener(
         name=name,
         address=str(address),

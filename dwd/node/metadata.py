@@ -46,7 +46,7 @@ MACHINE_THREADS = 8
 SNAPSHOT_THREADS = 4
 """The number of threads that send and receive snapshots. They start on first use."""
 RELAY_VERSION = 15
-"""A group is raised to this version only once every node runs a release that knows relays."""
+"""The group version that enables Raft relays. A group reaches it only once every node supports relays."""
 SUSPECT_SECONDS = 2.0
 
 
@@ -141,7 +141,7 @@ async def open_audit_log(
     """Opens the audit log. Event sources must stop before it closes, so their last events are sent or spooled."""
     node, clock, remote = node_context.identity.node_id, node_context.clock, GrpcStateCheck(network.channels)
 
-    async def suspect(holder: NodeId, why: str) -> None:
+    async def report_suspect(holder: NodeId, why: str) -> None:
         if holder == node:
             checker.suspect(AUDIT_GROUP, NO_REPLICA, why)
         else:
@@ -149,7 +149,7 @@ async def open_audit_log(
 
     recorder = Recorder(node=node, meta=meta, spool=Spool(node_context.files, node_context.paths.audit), clock=clock)
     founder = Bootstrapper(node=node, meta=meta, host=host, ring=node_context.keyring, clock=clock)
-    replicas = Replicas(node=node, meta=meta, local=local, peers=peers, suspect=suspect, clock=clock)
+    replicas = Replicas(node=node, meta=meta, local=local, peers=peers, suspect=report_suspect, clock=clock)
     keys = Keys(meta=meta, ring=node_context.keyring, clock=clock)
     audit = AuditContext.of(recorder, founder, keys, replicas, meta, clock)
     checker.on_wrong.append(audit.record_corruption)

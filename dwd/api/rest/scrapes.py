@@ -59,7 +59,7 @@ class Scrapes:
         headers = {"Content-Type": form.value, "Vary": "Accept, Accept-Encoding"}
         if gzip:
             headers["Content-Encoding"] = "gzip"
-        return Reply(headers=headers, stream=self._read(text), length=sum(map(len, text.pieces)))
+        return Reply(headers=headers, stream=self._stream_rendering(text), length=sum(map(len, text.pieces)))
 
     async def _render_fresh(self, form: Form, *, gzip: bool, by_bucket: bool) -> _Rendering:
         stale = self._renders_started
@@ -78,7 +78,7 @@ class Scrapes:
             if not self._waiting:
                 self._newest.clear()
 
-    async def _read(self, text: _Rendering) -> AsyncGenerator[bytes, None]:
+    async def _stream_rendering(self, text: _Rendering) -> AsyncGenerator[bytes, None]:
         text.readers += 1
         if text not in self._sent:
             self._sent.append(text)

@@ -57,7 +57,7 @@ from dwd.runtime.threads import start_thread_pool
 
 HASH_THREADS = 1
 STOP_SECONDS = 2.0
-"""How long a stop waits for requests other than blob requests, which may be endless streams."""
+"""How long shutdown waits for non-blob requests, some of which are endless streams."""
 ID_HEADER = "X-Request-Id"
 _LIMITS = HttpLimits(header_lines_max=128)
 _CLASSES: Classes = {
@@ -184,7 +184,7 @@ class RestServer:
         )
         ticket = Ticket(request, record)
         try:
-            reply = await self._reply(ticket, headers, body)
+            reply = await self._route_request(ticket, headers, body)
             leaving = self._stopping or record.error == "rest.busy" or self.admission() is not Admission.OPEN
             close = leaving or body.awaits_continue or body.silent or not can_keep_alive(request, headers)
             record.status = reply.status
@@ -200,14 +200,14 @@ class RestServer:
                 record.bytes_in = body.received
                 count_request(self.meter, record, seconds - ticket.transfer.waited_seconds, _CLASSES)
 
-    async def _reply(self, ticket: Ticket, headers: dict[str, str], body: SocketBody) -> Reply:
+    async def _route_request(self, ticket: Ticket, headers: dict[str, str], body: SocketBody) -> Reply:
         request, record = ticket.request, ticket.record
         try:
             path, query = split_target(request.raw_path)
             if mount := self.mounts.get("/" + path[1:].partition("/")[0]):
                 record.operation = "console"
                 await self._require_capacity(ticket, headers)
-                reply = await mount.answer(self._mount_request(request, headers, body, record))
+                reply = await mount.answer(self._build_mount_request(request, headers, body, record))
                 return reply if reply.stream is None else await self._admit_reply(reply, record)
             if not self._is_loaded and path not in self._probe_paths:
                 await self._load_endpoints()
@@ -227,7 +227,7 @@ class RestServer:
                 query=dict(reversed(pairs)),
                 headers=headers,
             )
-            return await self._call(endpoint, head, variables, body, record)
+            return await self._call_endpoint(endpoint, head, variables, body, record)
         except InvariantViolation as error:
             return self._report_failure(error, record)
         except DwError as error:
@@ -235,7 +235,7 @@ class RestServer:
         except Exception as error:  # noqa: BLE001 - whatever it is, this client gets an answer and others go on
             return self._report_failure(error, record)
 
-    async def _call(
+    async def _call_endpoint(
         self,
         endpoint: Endpoint,
         head: RequestHead,
@@ -250,7 +250,7 @@ class RestServer:
         request.bucket, request.version = head.bucket[:64], head.query.get("version", "")
         principal: Principal | None = None
 
-        async def work() -> Reply:
+        async def handle() -> Reply:
             nonlocal principal
             if operation.roles:
                 principal = await self._authenticate(operation, head, record.sender, request)
@@ -276,7 +276,7 @@ class RestServer:
             return await self._admit_reply(reply, record) if operation.tag == BLOBS else reply
 
         try:
-            return await (run_request(middleware, request, work()) if operation.roles else work())
+            return await (run_request(middleware, request, handle()) if operation.roles else handle())
         except InvariantViolation:
             raise
         except DwError as error:
@@ -300,7 +300,7 @@ class RestServer:
         is_proxied = self._options.tls_proxy or self._options.tcp_proxies
         return not is_proxied and is_loopback(sender.address) and (name == "localhost" or is_loopback(name))
 
-    def _mount_request(
+    def _build_mount_request(
         self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
     ) -> MountRequest:
         sender = sender_of(request)

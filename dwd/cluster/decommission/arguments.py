@@ -21,7 +21,10 @@ NODE, SUCCESSOR = "node", "successor"
 
 @frozen
 class Details:
-    """The details of a plan, with ids in hex. `dead` means that the node's data is given up and rebuilt."""
+    """The data that a job's plan passes to its steps. Node ids are in hex.
+
+    `dead` means that the node's data is treated as lost and is rebuilt from other nodes.
+    """
 
     node: str
     name: str
@@ -47,8 +50,10 @@ def encode_details(details: Details) -> bytes:
 
 
 def node_alone(view: ControlView, arguments: Mapping[str, str], *, kind: str, name: str = NODE) -> NodeRow:
-    """Returns the node that the argument `name` refers to. Raises InvalidArgument, NotFound, and Conflict while another
-    job works on that node. A repeated request for the same job is no conflict.
+    """Looks up the node that the argument `name` refers to, and checks that no other job is working on that node.
+
+    Raises InvalidArgument, NotFound, or Conflict if there is such a job. Repeating the request for the same job is not
+    a conflict.
     """
     wanted = arguments.get(name, "")
     if not wanted:
@@ -73,7 +78,7 @@ def list_ignored(arguments: Mapping[str, str], *known: str) -> tuple[str, ...]:
 
 
 def check_departure(departure: Departure, *, force: bool) -> tuple[str, ...]:
-    """Returns the plan's warnings. Raises SafetyRefused."""
+    """Checks that the node may leave, and returns the plan's warnings. Raises SafetyRefused if it may not."""
     if departure.blockers:
         raise SafetyRefused("node.cannot_leave", "; ".join(departure.blockers))
     objections = (*departure.refusals, *departure.shortages)

@@ -68,7 +68,7 @@ class DeviceDrainKind:
             if len(after.devices) == 1:  # repair waits for another device instead of keeping a single copy
                 loads = tuple(replace(load, converted=None) for load in loads)
             movement, conversions = Movement(present, after, loads), describe_conversions(loads)
-            stuck = _check_width(loads, len(after.devices))
+            stuck = _list_width_warnings(loads, len(after.devices))
             warnings += stuck
             warnings += (
                 ()
@@ -136,7 +136,7 @@ class DeviceDrainKind:
         if job.step == 0:
             await job.control(SetDeviceDraining(device=device, draining=True))
             return
-        await self._move(job, device, name)
+        await self._wait_until_empty(job, device, name)
 
     async def _require_draining(self, device: DeviceId, name: str) -> None:
         row = await read_device_row(self._survey, device)
@@ -162,7 +162,7 @@ class DeviceDrainKind:
             if error.code != "meta.layout_epoch":
                 raise  # another layout came meanwhile: the next look tells whether it names the device
 
-    async def _move(self, job: RunningJob, device: DeviceId, name: str) -> None:
+    async def _wait_until_empty(self, job: RunningJob, device: DeviceId, name: str) -> None:
         clock, total = self._survey.clock, job.plan.total
         least, moved_at = None, clock.monotonic()
         while True:
@@ -174,7 +174,7 @@ class DeviceDrainKind:
             total = max(total, left.bytes)
             if least is None or left.bytes < least:
                 least, moved_at = left.bytes, now
-            placed = self._is_placed(device)
+            placed = self._is_in_layout(device)
             if not left.blocks and not placed:
                 await wait_for_downloads(job, self._survey, (device,))
                 await job.report(done=total, total=total, flush=True)
@@ -186,7 +186,7 @@ class DeviceDrainKind:
             await job.report(done=total - left.bytes, total=total, blocker=blocker)
             await job.wait(max(POLL_SECONDS, POLL_SHARE * (now - before)))
 
-    def _is_placed(self, device: DeviceId) -> bool:
+    def _is_in_layout(self, device: DeviceId) -> bool:
         layout = self._survey.layout()
         return layout is not None and any(placed.device == device for placed in layout.devices)
 
@@ -205,6 +205,7 @@ class DeviceDrainKind:
         job.conclude(f"{name} is empty and can be retired: `dwctl device retire {device:016x}`")
 
     async def cancelled(self, job: RunningJob) -> None:
+        """Handles cancellation by returning the device to service."""
         device, _ = decode_device(job.plan)
         row = await read_device_row(self._survey, device)
         if row is not None and row.draining and row.state not in FINAL_STATES:
@@ -253,7 +254,7 @@ async def read_device_row(survey: Survey, device: DeviceId) -> DeviceRow | None:
     return (await survey.meta.read(GetTopology(), deadline=deadline)).device(device)
 
 
-def _check_width(loads: tuple[Load, ...], devices: int) -> tuple[str, ...]:
+def _list_width_warnings(loads: tuple[Load, ...], devices: int) -> tuple[str, ...]:
     """Warns of blocks that need more devices than remain."""
     if any(load.converted is None and load.profile.parity >= devices for load in loads):
         return (f"blocks with more than {devices} copies cannot move until you add a device",)

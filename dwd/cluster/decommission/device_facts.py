@@ -19,8 +19,10 @@ DEVICE = "device"
 
 @frozen
 class ScrubProgress:
-    """The scrub progress of one device. `order` identifies the current or last pass. `answered` means that its node
-    replied and the device is serving.
+    """The scrub progress of one device.
+
+    `order` is the id of the request that started the current or last scrub. `answered` means that the device's node
+    replied and that the device is serving. `found` counts the damaged fragments.
     """
 
     device: DeviceId
@@ -37,7 +39,7 @@ class ScrubProgress:
 
 class DeviceFleet(Protocol):
     async def devices(self, order: str) -> Mapping[DeviceId, ScrubProgress]:
-        """Returns all registered devices, as their nodes report them."""
+        """Fetches every registered device's progress on the scrub request with the id `order`."""
         ...
 
     async def order_scrub(

@@ -56,7 +56,10 @@ class DeviceRetireKind:
         )
 
     async def _find_refusal(self, row: DeviceRow, name: str) -> SafetyRefused | None:
-        """Returns why the device should stay. It may go if it is empty and takes no new data, or is already lost."""
+        """Returns the error that forbids retiring the device, or None.
+
+        A device may be retired if it is empty and accepts no new data, or if it is already lost.
+        """
         if row.state is DeviceState.LOST:
             return None
         hint = f"run `dwctl device drain {row.device:016x}` first, or pass --force to discard its data"
@@ -93,7 +96,7 @@ class DeviceRetireKind:
         job.conclude(f"{name} left the cluster; next: {self._describe_next_step(device)}")
 
     def _describe_next_step(self, device: DeviceId) -> str:
-        """Tells the operator what to do with the disk, and with its node if that has no other device."""
+        """Tells the operator what to do with the disk, and with the node if this was its last device."""
         topology = self._survey.meta.view.topology()
         row = topology.device(device)
         reuse = "mount an empty disk at its path and restart the node, or remove it from `[[device]]` in dwd.toml"
@@ -105,5 +108,5 @@ class DeviceRetireKind:
         return f"{reuse}; {node_name(topology, row.node)} has no other device: add one, or run `dwctl node drain`"
 
     async def cancelled(self, job: RunningJob) -> None:
-        """A retired device stays retired."""
+        """Does nothing on cancellation, because retirement is permanent."""
         del job

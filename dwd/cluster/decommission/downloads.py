@@ -1,4 +1,7 @@
-"""Delays a drain or retirement while downloads of deleted objects read its devices. Repair does not move garbage."""
+"""Delays a drain or retirement while downloads of deleted objects still read from the departing devices.
+
+Repair does not move the blocks of deleted objects to other devices.
+"""
 
 from __future__ import annotations
 

@@ -89,6 +89,7 @@ class DrainKind:
         job.conclude(f"{details.name} is empty and can be removed: `dwctl node remove {details.name}`")
 
     async def cancelled(self, job: RunningJob) -> None:
+        """Handles cancellation by returning the node to service."""
         node = details_of(job.plan).node_id
         if await self._mover.has_node_state(node, DRAINING, DRAINED):
             await self._mover.set_node_state(job, node, NodeStanding.ACTIVE)

@@ -36,7 +36,10 @@ class Fleet(Protocol):
     """Queries the state of all nodes. Methods raise RPC errors, but omit nodes that do not respond."""
 
     async def groups(self) -> tuple[GroupFacts, ...]:
-        """Returns every expected group as its leader sees it. An unreported one has no leader or members."""
+        """Fetches every expected Raft group as its leader sees it.
+
+        A group that no node reported is returned without a leader or members.
+        """
         ...
 
     async def spaces(self) -> Mapping[DeviceId, Space]: ...
@@ -50,7 +53,7 @@ class Survey:
     """Gives jobs read-only access to the cluster's groups, devices and layout."""
 
     ask_pins: AskPins | None = None
-    """Asks all nodes which blocks their downloads need, once the daemon has set it."""
+    """A callback that asks all nodes which blocks their downloads still need. It is None until the daemon sets it."""
 
     def __init__(self, *, meta: MetaClient, topology: Topology, fleet: Fleet, clock: Clock) -> None:
         self.meta = meta
@@ -99,7 +102,7 @@ class Survey:
         return policies_in_use(self.meta.view)
 
     def devices(self, node: NodeId) -> tuple[DeviceId, ...]:
-        """Returns all devices that the node has or had, including those given up."""
+        """Returns all of the node's devices, including lost and retired ones."""
         return tuple(row.device for row in self.meta.view.topology().devices if row.node == node)
 
     async def remaining(self, node: NodeId) -> Remaining:
@@ -119,7 +122,7 @@ class Survey:
             return None
 
     async def predict_loads(self, present: Layout, after: Layout) -> tuple[Load, ...]:
-        """Returns what is stored, with the conversions that the next layout causes."""
+        """Returns how much data each profile stores, and which profiles the layout `after` forces to be converted."""
         return predict_drain_conversions(await self._loads(present), after)
 
     async def _loads(self, layout: Layout) -> tuple[Load, ...]:

@@ -29,7 +29,7 @@ from dwd.raft.core.types import MemberRole
 
 POLL_SECONDS = 1.0
 POLL_SHARE = 5.0
-"""After a slow poll, the next one waits this many times its duration."""
+"""The pause after a slow poll, as a multiple of that poll's duration."""
 STALL_SECONDS = 10.0
 """After this long without progress, the job reports the obstacle."""
 ABANDON_SECONDS = 120.0
@@ -46,7 +46,10 @@ class Mover:
         self._clock = survey.clock
 
     async def read_node(self, node: NodeId) -> NodeRow | None:
-        """Reads the node's current row, because the local copy may not show what an earlier runner did."""
+        """Reads the node's current row from the control group.
+
+        The local replica may not yet show the changes made by a node that ran this job earlier.
+        """
         deadline = self._clock.monotonic() + READ_SECONDS
         return (await self._survey.meta.read(GetTopology(), deadline=deadline)).node(node)
 
@@ -86,8 +89,9 @@ class Mover:
         return row is None or row.standing is NodeStanding.ACTIVE
 
     async def move_votes(self, job: RunningJob, node: NodeId, *, name: str, everything: bool = False) -> None:
-        """Waits until no group has a member on the node. The copy of the control group that every node has may stay,
-        unless `everything` is set.
+        """Waits until no Raft group has a member on the node.
+
+        The node's non-voting control group replica may stay, since every node has one, unless `everything` is set.
         """
         while True:
             groups = await self._survey.fleet.groups()
@@ -102,7 +106,7 @@ class Mover:
         if leaderless:
             return f"a leader for {first_few(leaderless, GROUPS_NAMED_MAX)}"
         blocker = f"{name} to leave {first_few((group.name for group in left), GROUPS_NAMED_MAX)}"
-        down = [row.name for row in self._survey.meta.view.topology().nodes if _is_away(row, node)]
+        down = [row.name for row in self._survey.meta.view.topology().nodes if _is_other_node_down(row, node)]
         return f"{blocker}; down: {', '.join(down[:GROUPS_NAMED_MAX])}" if down else blocker
 
     async def remove_from_layout(self, job: RunningJob, node: NodeId, *, successor: NodeId | None) -> None:
@@ -134,8 +138,9 @@ class Mover:
             raise Unavailable("node.layout_changed", "another layout was applied concurrently") from error
 
     async def move_data(self, job: RunningJob, node: NodeId, *, name: str, total: int, forced: bool = False) -> int:
-        """Waits until no row places data on the node's devices. With `forced`, waits only until progress stops, and
-        returns the number of blocks left.
+        """Waits until the metadata places no data on the node's devices, and returns the number of blocks left.
+
+        With `forced`, the wait also ends when progress stops, so blocks may be left.
         """
         least, moved_at = None, self._clock.monotonic()
         while True:
@@ -169,7 +174,7 @@ class Mover:
         row = topology.node(node)
         if row is not None and row.liveness is Liveness.DOWN and not self._are_devices_lost(node):
             return f"node {name}, which is down"
-        away = [row.name for row in topology.nodes if _is_away(row, node)]
+        away = [row.name for row in topology.nodes if _is_other_node_down(row, node)]
         if away:
             return f"node {away[0]}, which is down" if len(away) == 1 else f"nodes that are down: {first_few(away)}"
         spaces = await self._survey.fleet.spaces()
@@ -213,5 +218,5 @@ def _may_be_member(group: GroupFacts, node: NodeId, *, everything: bool) -> bool
     return everything or group.group != CONTROL_GROUP or member.role is not MemberRole.LEARNER
 
 
-def _is_away(row: NodeRow, node: NodeId) -> bool:
+def _is_other_node_down(row: NodeRow, node: NodeId) -> bool:
     return row.node != node and row.liveness is Liveness.DOWN

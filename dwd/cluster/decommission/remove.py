@@ -87,7 +87,7 @@ class RemoveKind:
         node, name = details.node_id, details.name
         match job.step:
             case 0:
-                await self._give_up(job, details)
+                await self._begin_removal(job, details)
             case 1:
                 await mover.move_votes(job, node, name=name)
             case 2:
@@ -102,7 +102,7 @@ class RemoveKind:
             case _:
                 raise InvariantViolation(f"node.remove has no step {job.step}")
 
-    async def _give_up(self, job: RunningJob, details: Details) -> None:
+    async def _begin_removal(self, job: RunningJob, details: Details) -> None:
         """Marks the node's devices LOST or RETIRED, unless they already are or the node is gone."""
         await wait_for_downloads(job, self._survey, self._mover.living_devices(details.node_id), forced=True)
         row = await self._mover.read_node(details.node_id)
@@ -136,14 +136,14 @@ async def give_up_devices(job: RunningJob, mover: Mover, details: Details) -> No
 
 
 async def reactivate_node(job: RunningJob, mover: Mover, details: Details) -> None:
-    """Reactivates the node after a cancelled departure, unless all its devices were given up."""
+    """Reactivates the node after its removal was canceled, unless all its devices are already lost or retired."""
     row = await mover.read_node(details.node_id)
     if row is not None and row.standing is NodeStanding.DRAINING and mover.living_devices(details.node_id):
         await mover.set_node_state(job, details.node_id, NodeStanding.ACTIVE)
 
 
 def warn_of_down_nodes(survey: Survey, leaving: NodeRow) -> tuple[str, ...]:
-    """Warns of the nodes that cannot learn of a removal."""
+    """Returns a warning if other nodes are down, because they cannot learn that `leaving` was removed."""
     others = (row for row in survey.meta.view.topology().nodes if row.node != leaving.node)
     if not (down := [row.name for row in others if row.liveness is Liveness.DOWN]):
         return ()

@@ -150,7 +150,7 @@ def _select_started(
 
 
 def _is_scrub_finished(topology: Topology, device: DeviceId, progress: ScrubProgress | None) -> bool:
-    """Returns whether the device was read completely, or was given up and has nothing to read."""
+    """Returns whether the device was read completely, or is lost or retired and so has nothing to read."""
     row = topology.device(device)
     return row is None or row.state in FINAL_STATES or (progress is not None and progress.done)
 

@@ -62,6 +62,7 @@ class Elections:
             self._won.setdefault(election.former, _Takeover(since=now)).terms[group] = election.term
 
     def take(self, now: float, topology: Topology) -> RecordEvent | None:
+        """Removes and returns one event for the groups taken over from one node, or None if no event is due."""
         own = topology.node(self._node)
         former = next((node for node, won in self._won.items() if self._is_due(node, now - won.since, topology)), None)
         if own is None or former is None:

@@ -66,6 +66,7 @@ class Repairs:
         self._untold.clear()
 
     def take(self, now: float, topology: Topology) -> RecordEvent | None:
+        """Returns the event for the start or end of a run of repairs, or None if neither is due."""
         run, row = self._run, topology.node(self._node)
         if run is None or row is None:
             return None

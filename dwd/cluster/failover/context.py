@@ -42,11 +42,14 @@ class LocalContext:
         self.history.require_none_running(kind, arguments)
 
     async def fresh_topology(self) -> Topology:
-        """Reads from the control group, since this node's copy may lack what an earlier runner did."""
+        """Reads the current topology from the control group.
+
+        The local replica may not yet show the changes made by a node that ran this job earlier.
+        """
         survey = self.assessor.survey
         return await survey.meta.read(GetTopology(), deadline=survey.clock.monotonic() + READ_SECONDS)
 
     async def withdraw_absences(self, job: RunningJob, kind: AbsenceKind, which: Callable[[Absence], bool]) -> None:
-        """Removes the absence notices of this kind that match the predicate `which`."""
+        """Removes the records of this `kind` that mark nodes as out of service, if they match `which`."""
         for absence in filter(which, absences(await self.fresh_topology(), kind).values()):
             await job.control(absence.removal_command())

@@ -119,9 +119,9 @@ class DomainFailover:
     async def run(self, job: RunningJob) -> None:
         details, step = from_json(Details, job.plan.details), job.step_name
         if step == CHECK:
-            await self._check(job, details)
+            await self._recheck_and_begin(job, details)
         elif step == LEAVE:
-            await self._announce(job, details, closed=False)
+            await self._mark_failed_over(job, details, closed=False)
         elif step == HAND_OVER:
             await self._parts.handing.transfer_away(job, frozenset(details.nodes))
         elif step == STOP:
@@ -141,7 +141,7 @@ class DomainFailover:
         if objection := _find_objection(await self._run_preflight(details), details):
             raise Unavailable("failover.unsafe", f"do not shut it down yet: {objection}")
         if self._level == "zone":
-            await self._require_all_away(job.arguments["zone"])
+            await self._require_zone_failed_over(job.arguments["zone"])
         busy = await self._list_busy_nodes(details)
         cut = f"; clients may still be using {first_few(busy, NAMED_MAX)}" if busy else ""
         job.conclude(f"{details.subject} can be shut down; {await self._parts.history.end(job, DONE)}{cut}")
@@ -151,7 +151,7 @@ class DomainFailover:
         await self._parts.withdraw_absences(job, FAILOVER, lambda absence: absence.notice.job == job.id)
         await self._parts.history.end(job, CANCELLED)
 
-    async def _check(self, job: RunningJob, details: Details) -> None:
+    async def _recheck_and_begin(self, job: RunningJob, details: Details) -> None:
         row = await self._parts.history.require_exclusive(job)
         away = absences(await self._parts.fresh_topology(), FAILOVER)
         if any((node in away) != details.returning for node in details.nodes):
@@ -163,14 +163,16 @@ class DomainFailover:
         manner = "return" if details.returning else self._level
         await self._parts.history.begin(job, row, manner=manner, subject=details.subject)
 
-    async def _require_all_away(self, zone: str) -> None:
-        """Raises Conflict if a node joined the zone after planning, since the safety checks counted on it."""
+    async def _require_zone_failed_over(self, zone: str) -> None:
+        """Raises Conflict if a node joined the zone after planning. The safety checks assumed that such a node stays
+        up.
+        """
         topology = await self._parts.fresh_topology()
         if new := [row for row in zone_named(topology, zone) if row.node not in absences(topology, FAILOVER)]:
             message = f"do not shut it down yet: {_join_names(new)} joined zone {zone} during the failover"
             raise Conflict(PLAN_CHANGED, message, hint=f"run `dwctl failover zone {zone}` again")
 
-    async def _announce(self, job: RunningJob, details: Details, *, closed: bool) -> None:
+    async def _mark_failed_over(self, job: RunningJob, details: Details, *, closed: bool) -> None:
         notice = Notice(closed=closed, job=job.id, reason=job.arguments.get("reason", ""))
         for node in details.nodes:
             await job.control(absence_command(FAILOVER, node, notice))
@@ -179,7 +181,7 @@ class DomainFailover:
         if not job.cursor:
             await job.report(blocker=f"load balancers to detect the change ({details.drain_seconds} s)", flush=True)
             await job.wait(details.drain_seconds)
-            await self._announce(job, details, closed=True)
+            await self._mark_failed_over(job, details, closed=True)
             await job.report(cursor=b"closed")
         until = self._survey.clock.monotonic() + FINISH_SECONDS
         while (busy := await self._list_busy_nodes(details)) and self._survey.clock.monotonic() < until:

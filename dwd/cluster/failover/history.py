@@ -93,7 +93,7 @@ class History:
         await self._records.trim(KEPT_MAX, fence=job.fence)
 
     async def add(self, job: RunningJob, handed: Sequence[tuple[str, float]]) -> None:
-        """Adds handovers, each with the node that took over and the seconds that it took."""
+        """Adds leadership transfers to the job's record. Each is the new leader's name and the duration in seconds."""
         entry = await self._read_entry(job)
         if entry is not None and handed:
             more = replace(
@@ -117,7 +117,10 @@ class History:
         return entry.summarize()
 
     async def entries(self) -> list[Entry]:
-        """Returns all failovers, oldest first. A failed job records no outcome, so that is read from its job row."""
+        """Returns all failovers, oldest first.
+
+        A failed job does not record its outcome in the history, so the outcome is taken from the job's state.
+        """
         entries = []
         async for record in self._records.each():
             entry = record.value

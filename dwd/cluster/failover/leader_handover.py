@@ -63,7 +63,7 @@ class LeaderHandover:
             moves = plan_failover_moves(groups, going, self.get_preferred_nodes()) or plan_failover_moves(
                 groups, going, self.get_eligible_nodes()
             )
-            if not await self._round(job, moves):
+            if not await self._run_transfers(job, moves):
                 await job.report(
                     blocker=f"another voter to take over {format_group_names(left)}: see `dwctl raft status`"
                 )
@@ -76,38 +76,45 @@ class LeaderHandover:
         )
 
     async def try_transfers(self, job: RunningJob, moves_of: Callable[[Sequence[GroupFacts]], Sequence[Move]]) -> None:
-        """Makes moves until there are none, or they keep failing. No group is moved twice."""
+        """Runs the leadership transfers that `moves_of` plans, until none is left or they keep failing.
+
+        No group is transferred twice.
+        """
         failures, moved = 0, set[GroupId]()
         while failures < TRIES_MAX:
             moves = [move for move in moves_of(await self._survey.fleet.groups()) if move.group not in moved]
             if not moves:
                 return
-            done = await self._round(job, moves)
+            done = await self._run_transfers(job, moves)
             moved.update(done)
             failures = 0 if done else failures + 1
             if not done:
                 await job.wait(POLL_SECONDS)
 
-    async def _round(self, job: RunningJob, moves: Sequence[Move]) -> list[GroupId]:
-        """Returns the groups that moved. The control group goes last and alone, so its pause skews no timing."""
+    async def _run_transfers(self, job: RunningJob, moves: Sequence[Move]) -> list[GroupId]:
+        """Runs the transfers and returns the groups whose leadership moved.
+
+        The control group is transferred last and alone, so that its pause does not inflate the interruptions measured
+        for other groups.
+        """
         took: dict[Move, float] = {}
         shards = iter([move for move in moves if move.group != CONTROL_GROUP])
 
-        async def work(todo: Iterable[Move]) -> None:
+        async def transfer_each(todo: Iterable[Move]) -> None:
             for move in todo:
                 try:
-                    took[move] = await self._hand_over(move)
+                    took[move] = await self._transfer_leadership(move)
                 except DwError as error:
                     _log.info("leadership transfer failed", group=move.group, error=str(error))
 
         await job.wait(0)  # raises where the lease is gone
-        await asyncio.gather(*(work(shards) for _ in range(AT_ONCE)))
-        await work(move for move in moves if move.group == CONTROL_GROUP)
+        await asyncio.gather(*(transfer_each(shards) for _ in range(AT_ONCE)))
+        await transfer_each(move for move in moves if move.group == CONTROL_GROUP)
         topology = self._meta.view.topology()
         await self._history.add(job, [(node_name(topology, move.target), seconds) for move, seconds in took.items()])
         return [move.group for move in took]
 
-    async def _hand_over(self, move: Move) -> float:
+    async def _transfer_leadership(self, move: Move) -> float:
         """Transfers one leadership, and returns how many seconds the group was interrupted."""
         began = self._clock.monotonic()
         await self._leaderships.hand_over(move.source, move.group, move.target, seconds=HAND_OVER_SECONDS)

@@ -11,7 +11,10 @@ from dwd.meta.core.control.queries import Topology
 
 
 class ListenerState:
-    """Every request reads this state, so it is recomputed only when the control group's state changes."""
+    """Tracks whether this node's listeners accept client requests.
+
+    Every request checks this, so the result is cached until the control group's state changes.
+    """
 
     def __init__(self, node: NodeId, topology: Callable[[], Topology | None]) -> None:
         self._node, self._topology = node, topology
@@ -21,7 +24,10 @@ class ListenerState:
         self._counters: list[Callable[[], int]] = []
 
     def admission(self) -> Admission:
-        """Returns how clients are admitted. That is unchanged while this node has no copy of the control state."""
+        """Returns whether the listeners are open, closing or closed to clients.
+
+        While this node has no copy of the control state, the last known failover state applies.
+        """
         topology = self._topology()
         if topology is not None and topology is not self._seen:
             own = absences(topology, AbsenceKind.FAILOVER).get(self._node)
@@ -39,7 +45,10 @@ class ListenerState:
         return self._stopping
 
     def why_not_ready(self) -> str:
-        """Implements the readiness check from which load balancers learn of a failover or a stop."""
+        """Returns why the node is not ready, or an empty string.
+
+        Load balancers learn of a failover or shutdown from this check.
+        """
         if self._stopping is not None:
             return "this node is stopping"
         if self.admission() is Admission.OPEN:

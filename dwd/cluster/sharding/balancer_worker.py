@@ -32,7 +32,7 @@ from dwd.runtime.worker import Progress
 VERSION = 15
 """The first control group version in which all nodes support shard reports and jobs."""
 NOTABLE_SHARE = 0.1
-"""A shard's load affects leader balancing once it reaches this share of the limit."""
+"""A shard affects leader balancing once its operations per second reach this share of the split limit."""
 
 
 class BalancerWorker:
@@ -94,7 +94,7 @@ class BalancerWorker:
         balancer.observe(state)
         keys = {shard.group: await self._survey.read_key_load(shard) for shard in balancer.list_split_candidates(state)}
         for decision in balancer.decide(state, keys):
-            row = _build_row(decision, state) if decision.held else await self._start(decision, state, revision)
+            row = _build_row(decision, state) if decision.held else await self._start_job(decision, state, revision)
             watch = balancer.watches[decision.shard]
             refusal = row.considered[-1] if row.held == Hold.REFUSED else ""
             if not refusal or refusal != watch.refusal:
@@ -102,7 +102,7 @@ class BalancerWorker:
             watch.refusal = refusal
         await self._store.save_seasons(balancer.watches)
 
-    async def _start(self, decision: Decision, seen: Situation, revision: int) -> DecisionRow:
+    async def _start_job(self, decision: Decision, seen: Situation, revision: int) -> DecisionRow:
         kind, arguments = decision.action.job_kind, decision.arguments
         event = RecordEvent(
             kind="shard.decided",

@@ -1,4 +1,4 @@
-"""Finds the live jobs of shards. One shard is split, merged or moved by one job at a time."""
+"""Finds unfinished split, merge and move jobs. Only one such job may work on a shard at a time."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _KINDS = frozenset(action.job_kind for action in Action)
 
 
 def shard_jobs(view: JobView) -> list[JobRow]:
-    """Returns the live jobs of shards, the oldest first."""
+    """Returns the unfinished split, merge and move jobs, oldest first."""
     return [job for job in view.live_jobs() if job.kind in _KINDS]
 
 

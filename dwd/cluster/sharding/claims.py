@@ -50,10 +50,10 @@ class ClaimsWorker:
         self._after = {group: after for group, after in self._after.items() if group in led}
         for group in led:
             if not self._idle_groups.is_idle(group, self._meta.position(group), self._clock.monotonic()):
-                await self._page(group)
+                await self._process_page(group)
         return Progress.BUSY if self._after else Progress.IDLE
 
-    async def _page(self, group: GroupId) -> None:
+    async def _process_page(self, group: GroupId) -> None:
         position, after = self._meta.position(group), self._after.pop(group, FROM_THE_START)
         unused = (
             await self._meta.read_group(group, commands.ListUnusedNames(after=after), deadline=self._make_deadline())
@@ -65,7 +65,7 @@ class ClaimsWorker:
             by_bucket[foreign.bucket].append(foreign)
         for bucket, names in by_bucket.items():
             try:
-                await self._end_claims(bucket, names)
+                await self._release_claims(bucket, names)
             except Busy as error:
                 if error.code != TRIMMING:
                     raise
@@ -75,7 +75,7 @@ class ClaimsWorker:
         if len(unused) == commands.NAMES_MAX:
             self._after[group] = unused[-1].name
 
-    async def _end_claims(self, bucket: str, unused: Sequence[commands.ForeignName]) -> None:
+    async def _release_claims(self, bucket: str, unused: Sequence[commands.ForeignName]) -> None:
         holders = self._meta.holders(bucket)
         owners = {foreign.name: self._meta.view.group_of(bucket, foreign.key) for foreign in unused}
         query = commands.FindUsedNames(names=tuple(owners))

@@ -46,7 +46,10 @@ class Gauges:
         return Progress.IDLE
 
     async def tell(self, groups: Collection[GroupId] = (), *, keys: bool = False) -> list[Report]:
-        """Reports on these shards, or on all local ones. Raises Unavailable without local control state."""
+        """Returns load reports for the local replicas of `groups`, or for all local shards if `groups` is empty.
+
+        Raises Unavailable if this node has no copy of the control state.
+        """
         self._collect()
         length, reports = WINDOW.of(self._meta.view.topology()), []
         for group, windows in list(self._windows.items()):
@@ -69,7 +72,10 @@ class Gauges:
         self._counts = {group: known for group, known in self._counts.items() if group in self._windows}
 
     async def _read_leadership(self, group: GroupId) -> Leadership | None:
-        """Returns None unless this replica leads and can be read. Its database is read only after it has changed."""
+        """Returns the shard statistics that a leader reports, or None if this replica does not lead or cannot be read.
+
+        Object and byte counts are cached until the replica applies another entry.
+        """
         if not self._host.leads(group):
             return None
         try:

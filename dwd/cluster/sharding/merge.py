@@ -23,13 +23,16 @@ from dwd.meta.core.shard.queries import GetCounts
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
 BLOCKS_MAX = 2 * MERGED_OBJECTS_MAX
-"""The limits count both shards together. Requests wait while the rows are joined, and should not wait for seconds."""
+"""The most blocks that two shards may hold together to be merged.
+
+Requests wait during a merge, and should not wait for seconds.
+"""
 RESTORE_KIND = "backup.restore"
 UNFINISHED_RESTORES = "restore.attempt"
 
 
 class MergeKind:
-    """Implements `dwd.meta.jobs.kinds.JobKind`. Its argument names the left shard."""
+    """The job that merges two adjacent shards. Its argument names the left shard."""
 
     name = "shard.merge"
 

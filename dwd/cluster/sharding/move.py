@@ -48,7 +48,11 @@ POLL_SECONDS = 0.5
 
 @frozen
 class Details:
-    """The details of a move. `before`, `during` and `after` are the shard's encoded pins, or empty for no pin."""
+    """The details of a move.
+
+    `before`, `during` and `after` encode the shard's pinned member list at each stage. An empty string means that
+    members are placed automatically.
+    """
 
     group: GroupId
     source: NodeId
@@ -64,7 +68,7 @@ _REACHED: Mapping[str, tuple[str, Callable[[ShardFacts, Details], bool]]] = {
     CHANGE: ("{target} to catch up", lambda shard, move: move.target in shard.voters),
     REMOVE: ("removal of the replica on {source}", lambda shard, move: shard.members.find_on_node(move.source) is None),
 }
-"""For each step that waits: what it waits for, in words and as a test."""
+"""Maps each waiting step to a description of what it waits for, and a predicate that ends the wait."""
 
 
 class MoveKind:
@@ -103,7 +107,7 @@ class MoveKind:
     async def run(self, job: RunningJob) -> None:
         move = from_json(Details, job.plan.details)
         if job.step_name == PIN:
-            await self._pin(job, move)
+            await self._pin_members(job, move)
         elif job.step_name == UNPIN:
             await _repin(job, move, move.after)
         else:
@@ -120,18 +124,19 @@ class MoveKind:
         job.conclude(f"shard {move.group} has moved from {source} to {target}")
 
     async def cancelled(self, job: RunningJob) -> None:
+        """Handles cancellation by restoring the membership pin that the shard had before the move."""
         move = from_json(Details, job.plan.details)
         await _repin(job, move, move.before)
 
-    async def _pin(self, job: RunningJob, move: Details) -> None:
+    async def _pin_members(self, job: RunningJob, move: Details) -> None:
         """Pins the new members. Refuses during a split or merge, as the new shards would inherit the pin forever."""
         setting = pins.setting_of(move.group)
-        if (await self._topology()).setting(setting) == move.during:
+        if (await self._read_topology()).setting(setting) == move.during:
             return
         require_oldest_job(self._meta.view, job.id, move.group)
-        _require_no_resharding(await self._topology(), move.group)
+        _require_no_resharding(await self._read_topology(), move.group)
         if _list_members(await self._read_shard_facts(move)) != move.members:
-            raise _overruled_error(move.group)
+            raise _members_changed_error(move.group)
         _ = await job.control(SetSetting(name=setting, value=move.during, expected=move.before))
 
     async def _wait_for_members(self, job: RunningJob, move: Details) -> None:
@@ -151,7 +156,7 @@ class MoveKind:
             await job.wait(POLL_SECONDS)
 
     async def _confirm_conflict(self, shard: ShardFacts, move: Details) -> None:
-        if trouble := _find_conflict(await self._topology(), shard, move):
+        if trouble := _find_conflict(await self._read_topology(), shard, move):
             raise trouble
 
     async def _read_shard_facts(self, move: Details) -> ShardFacts:
@@ -162,7 +167,7 @@ class MoveKind:
             raise _no_leader_error(move.group)
         return shard
 
-    async def _topology(self) -> Topology:
+    async def _read_topology(self) -> Topology:
         return await self._meta.read(GetTopology(), deadline=self._clock.monotonic() + CALL_SECONDS)
 
 
@@ -246,7 +251,7 @@ def _require_no_resharding(topology: Topology, group: GroupId) -> None:
 def _find_conflict(topology: Topology, shard: ShardFacts, move: Details) -> Conflict | None:
     """Returns the conflict that prevents the move from finishing, if any."""
     if topology.setting(pins.setting_of(move.group)) != move.during:
-        return _overruled_error(move.group)
+        return _members_changed_error(move.group)
     if move.target not in shard.voters and not _accepts_replicas(topology, move.target):
         message = f"{node_name(topology, move.target)} became unavailable before it caught up"
         return Conflict("shard.target_gone", message, hint="the shard keeps its members; move it to another node")
@@ -277,7 +282,7 @@ def _format_hint(group: GroupId) -> str:
     return f"run `dwctl shard show {group}` to list its voters"
 
 
-def _overruled_error(group: GroupId) -> Conflict:
+def _members_changed_error(group: GroupId) -> Conflict:
     return Conflict(
         "shard.move_overruled", f"the members of shard {group} were changed during the move", hint=_format_hint(group)
     )

@@ -91,7 +91,10 @@ class Resharder:
         self._founded: set[GroupId] = set()
         self._published_at: dict[int, float] = {}
         self._stored: set[GroupId] | None = None
-        """Groups that may have files here. A crash during a drop leaves files that the host knows nothing of."""
+        """The groups that may have files on this node.
+
+        A crash while a replica is being dropped leaves files that the Raft host does not know about.
+        """
 
     @property
     def idle_seconds(self) -> float:
@@ -145,7 +148,7 @@ class Resharder:
                 return False
             first = await self._read_state(change, change.parents[0])
             if not first.closed_for:
-                return await self._prepare(change, children)
+                return await self._copy_parents(change, children)
             if (
                 first.closed_for != change.id
             ):  # this copy of the control state is old, and `change` was aborted long ago
@@ -160,29 +163,31 @@ class Resharder:
         return False
 
     async def _read_state(self, change: Resharding, parent: GroupId) -> ShardStanding:
-        """Reads the parent's state.
+        """Reads the state of a parent shard.
 
-        Near the switch it uses a read round, which makes a follower apply committed entries without the usual delay.
+        Once the parent may close, the read is linearizable. Such a read makes a follower apply committed entries
+        without the usual delay.
         """
         standing = await self._databases.readers(parent).answer(GetShardStanding(), index_min=ZERO_INDEX)
         if standing.closed_for or not _may_close(change):
             return standing
         return await self._local.answer(parent, GetShardStanding(), deadline=self._soon())
 
-    async def _prepare(self, change: Resharding, children: list[GroupId]) -> bool:
+    async def _copy_parents(self, change: Resharding, children: list[GroupId]) -> bool:
         """Copies more of the parents, and reports when this voter is ready. Returns whether pages are left."""
         self._mirrored.update(change.parents)
         for parent in change.parents:
             if not await self._with_mirrors(parent, lambda mirrors: mirrors.advance(children)):
                 return True
-        if self._node not in change.ready and all(map(self._votes_in, change.parents)):
+        if self._node not in change.ready and all(map(self._is_voter_of, change.parents)):
             await self._meta.control(NoteResharding(resharding=change.id, node=self._node), deadline=self._soon())
         return False
 
-    def _votes_in(self, parent: GroupId) -> bool:
-        """Returns whether the local replica is a voter. A new one votes only once it has all the rows.
+    def _is_voter_of(self, parent: GroupId) -> bool:
+        """Returns whether the local replica of `parent` is a voter.
 
-        Waiting for that keeps requests from stalling while a merge's second parent is copied.
+        A new replica becomes a voter only once it has all the rows. Waiting for this keeps requests from stalling while
+        a merge's second parent is copied.
         """
         status = self._host.status(parent)
         return any(voter.replica == status.replica for voter in status.configuration.voters())

@@ -1,5 +1,7 @@
-"""The steps that the jobs "shard.split" and "shard.merge" share. `dwd.cluster.sharding.resharder` does the voters'
-part.
+"""The steps that the jobs "shard.split" and "shard.merge" share.
+
+The old shards are called parents, and the new ones children. `dwd.cluster.sharding.resharder` does the work on each
+voter.
 """
 
 from __future__ import annotations
@@ -43,7 +45,7 @@ READY_SECONDS_MAX = 3_600.0
 
 @frozen
 class Details:
-    """The details of a plan name the parents, and the shard keys [start, end) that they cover."""
+    """The data that a plan passes to its steps: the old shards, and the key range [start, end) that they cover."""
 
     parents: tuple[GroupId, ...]
     start: bytes
@@ -60,7 +62,11 @@ class Steps:
     def __init__(
         self, meta: MetaClient, clock: Clock, may_drain: Callable[[GroupId], Awaitable[bool]] | None = None
     ) -> None:
-        """`may_drain` tells whether running reads can do without the block lists of a shard's deleted objects."""
+        """Creates the steps.
+
+        `may_drain` returns whether a shard may discard the block lists of deleted objects without breaking reads in
+        progress.
+        """
         self.meta, self._clock, self._may_drain = meta, clock, may_drain
 
     def soon(self) -> float:
@@ -71,7 +77,7 @@ class Steps:
         return await self.meta.read(GetTopology(), deadline=self.soon())
 
     async def require_free(self, topology: Topology, parents: Sequence[GroupId]) -> None:
-        """Raises Conflict SHARD_BUSY, and SafetyRefused, for shards that cannot be split or merged now."""
+        """Checks that the shards can be split or merged now. Raises Conflict SHARD_BUSY or SafetyRefused otherwise."""
         for parent in parents:
             if job := busy.find_shard_job(self.meta.view, parent):
                 raise busy.shard_busy_error(job, parent)
@@ -79,14 +85,17 @@ class Steps:
                 raise _busy_error(parent, "is being split or merged")
             present = decode_configuration((await self._require_ready(parent)).configuration)
             if away := _list_down(topology, [voter.node for voter in data_voters(present).members]):
-                raise _voter_away(parent, away)
+                raise _voter_down_error(parent, away)
             if present.is_joint or membership.list_pending_changes(
                 membership.compute_target_members(topology, parent, present), present
             ):
                 raise _busy_error(parent, "is moving to other nodes")
 
     async def reserve(self, job: RunningJob, cut: bytes = b"") -> None:
-        """Runs the step RESERVE. From then on, all parent shards have the voters of the first parent."""
+        """Records the split or merge in the control group (step RESERVE).
+
+        From then on, all parent shards use the voters of the first parent.
+        """
         parents = details_of(job).parents
         for parent in parents:
             busy.require_oldest_job(self.meta.view, job.id, parent)
@@ -95,9 +104,9 @@ class Steps:
         await job.control(BeginResharding(job=job.id, parents=parents, cut=cut, voters=tuple(m.node for m in voters)))
 
     async def switch(self, job: RunningJob) -> None:
-        """The step SWITCH: closes the first parent once all voters are ready, and waits until the children serve.
+        """Closes the first parent once all voters are ready, and waits until the children serve (step SWITCH).
 
-        Raises SafetyRefused, with nothing changed, where a voter goes down before that.
+        If a voter goes down before the parent is closed, raises SafetyRefused and changes nothing.
         """
         deadline = self._clock.monotonic() + READY_SECONDS_MAX
         topology, closed = await self.read_topology(), False
@@ -113,7 +122,10 @@ class Steps:
             raise Conflict("shard.called_off", "the operation was aborted; nothing was changed", hint="start it again")
 
     async def wait_for_trim(self, job: RunningJob) -> None:
-        """Runs the step TRIM, which only waits. The children's leaders trim them even without this job."""
+        """Waits until the children have deleted the rows outside their key ranges (step TRIM).
+
+        The children's leaders do the trimming, even without this job.
+        """
         trimmed: dict[GroupId, int] = {}
         while True:
             standings = {child: await self._read_state(child) for child in await self.children(job)}
@@ -126,13 +138,16 @@ class Steps:
             await job.wait(TRIM_LOOK_SECONDS)
 
     async def children(self, job: RunningJob) -> list[GroupId]:
-        """Returns the shards that have the parents' keys now. The first may have been merged with its neighbour."""
+        """Returns the shards that now own the parents' keys.
+
+        The first of these shards may since have been merged with its left neighbor.
+        """
         details, ranges = details_of(job), (await self.read_topology()).shard_map.ranges
         first = max(span.start for span in ranges if span.start <= details.start)
         return [span.group for span in ranges if first <= span.start < details.end]
 
     async def verify(self, job: RunningJob) -> list[GroupId]:
-        """Returns the children, once each has answered."""
+        """Checks that the new shards have replaced the old ones and respond to reads. Returns the new shards."""
         children = await self.children(job)
         if set(children) & set(details_of(job).parents):
             raise Conflict(
@@ -143,14 +158,21 @@ class Steps:
         return children
 
     async def _try_to_close(self, job: RunningJob, one: Resharding, topology: Topology, patience: float) -> bool:
-        """Returns whether the first parent is closed."""
+        """Closes the first parent if all voters are ready, and returns whether it is closed.
+
+        Tries to abort, and then raises SafetyRefused, if a voter is down or is not ready by the deadline `patience`.
+        """
         away = _list_down(topology, one.voters)
         waiting = _describe_wait(topology, one.voters, one.ready, "copy the shard")
         if away or (waiting and self._clock.monotonic() > patience):
             if not await abort_resharding(self.meta, one, deadline=self.soon()):
                 return True
             hint = "run `dwctl worker list` to see what is blocking the worker shards.reshard"
-            raise _voter_away(one.parents[0], away) if away else SafetyRefused("shard.not_ready", waiting, hint=hint)
+            raise (
+                _voter_down_error(one.parents[0], away)
+                if away
+                else SafetyRefused("shard.not_ready", waiting, hint=hint)
+            )
         if waiting:
             await job.report(blocker=waiting)
             return False
@@ -198,7 +220,10 @@ def parse_shard_argument(
 
 
 def backup_warnings(steps: Steps) -> tuple[str, ...]:
-    """Warns that new shards restart backups, which track shards by id until an upgrade from 1.1 is finalized."""
+    """Returns a warning if the new shards will force a new base backup.
+
+    This happens until an upgrade from 1.1 is finalized, because backups track shards by id until then.
+    """
     if steps.meta.version(CONTROL_GROUP) >= INHERITED_VERSION or not steps.meta.view.has_records(BACKUP_TRACKS):
         return ()
     return (
@@ -227,7 +252,7 @@ def _busy_error(group: GroupId, what: str) -> Conflict:
     return Conflict(SHARD_BUSY, f"shard {group} {what}", hint=f"try again later; see `dwctl shard show {group}`")
 
 
-def _voter_away(group: GroupId, names: Sequence[str]) -> SafetyRefused:
+def _voter_down_error(group: GroupId, names: Sequence[str]) -> SafetyRefused:
     return SafetyRefused(
         "shard.voter_down",
         f"a voter of shard {group} is down ({', '.join(names)}), so the new shards would be under-replicated",

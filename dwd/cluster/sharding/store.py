@@ -52,7 +52,7 @@ class BalancerStore:
         await self._ledgers.put(_ONE, ledger, expected=revision)
 
     async def load_seasons(self) -> dict[GroupId, Seasons]:
-        """Returns the seasons that earlier leaders saved."""
+        """Returns the daily and weekly load patterns that earlier control leaders saved."""
         seasons = {}
         if self._meta.view.has_records(_SEASONS):
             seasons = {GroupId(int(record.name)): record.value async for record in self._seasons.each()}

@@ -29,12 +29,12 @@ class ShardSurvey:
 
     async def shards(self) -> tuple[ShardFacts, ...]:
         """Returns all shards in the order of keys."""
-        reports = await self._ask(None, (), keys=False)
+        reports = await self._fetch_reports(None, (), keys=False)
         return combine_shard_reports(self._view.topology().shard_map.ranges, reports)
 
     async def shard(self, group: int, *, among: Collection[NodeId] | None = None) -> ShardFacts:
-        """Returns one shard, as these nodes or all of them see it. Raises NotFound."""
-        reports = await self._ask(among, (GroupId(group),), keys=False)
+        """Fetches one shard's state from the nodes in `among`, or from all nodes by default. Raises NotFound."""
+        reports = await self._fetch_reports(among, (GroupId(group),), keys=False)
         shard_map = self._view.topology().shard_map
         shard_map.require(GroupId(group))
         return next(shard for shard in combine_shard_reports(shard_map.ranges, reports) if shard.group == group)
@@ -42,10 +42,12 @@ class ShardSurvey:
     async def read_key_load(self, shard: ShardFacts) -> KeyLoad:
         """Returns the shard's load by key, querying only its members."""
         members = [member.node for member in shard.members.members]
-        reports = await self._ask(members or None, (shard.group,), keys=True)
+        reports = await self._fetch_reports(members or None, (shard.group,), keys=True)
         return sum_key_loads([report.keys for report in reports if report.keys])
 
-    async def _ask(self, among: Iterable[NodeId] | None, groups: Collection[GroupId], *, keys: bool) -> list[Report]:
+    async def _fetch_reports(
+        self, among: Iterable[NodeId] | None, groups: Collection[GroupId], *, keys: bool
+    ) -> list[Report]:
         up = {row.node for row in self._view.topology().nodes if row.liveness is Liveness.UP}
         nodes = sorted(up if among is None else up.intersection(among))
         answers = await fan_out(

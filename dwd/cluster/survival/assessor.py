@@ -80,7 +80,7 @@ class Assessor:
         return await self.survey.aside(partial(_check_goals, snapshot, goals))
 
     async def _stored(self) -> tuple[BlockCounts, frozenset[LayoutEpoch]]:
-        async def ask(group: GroupId, deadline: float) -> tuple[Sequence[Holding], list[LayoutEpoch]]:
+        async def read_counts(group: GroupId, deadline: float) -> tuple[Sequence[Holding], list[LayoutEpoch]]:
             counts = await self._meta.read_group(group, GetCounts(), deadline=deadline)
             held = await self._read_holdings((EVERY_BUCKET, group), deadline)
             if counts.blocks and not held:  # an earlier daemon knows only of single buckets
@@ -88,7 +88,7 @@ class Assessor:
             return held, [use.epoch for use in counts.epochs if use.blocks]
 
         shards = self._meta.shards()
-        replies = await self._query_all(shards, ask)
+        replies = await self._query_all(shards, read_counts)
         stock = block_counts_of(
             (holding for held, _ in replies.values() for holding in held), (g for g in shards if g not in replies)
         )
@@ -99,7 +99,7 @@ class Assessor:
         return (await self._meta.read_group(group, GetHoldings(bucket=bucket), deadline=deadline)).holdings
 
     async def _query_all(self, things: Sequence[K], ask: Callable[[K, float], Awaitable[T]]) -> dict[K, T]:
-        """Returns the answers that came in time."""
+        """Calls `ask` for all items concurrently, and returns the results that arrive before the timeout."""
         deadline = self._clock.monotonic() + ASK_SECONDS
         return await fan_out(things, lambda thing: ask(thing, deadline), at_once=ASKED_AT_ONCE)
 

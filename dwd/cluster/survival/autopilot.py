@@ -27,15 +27,15 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 ASKER = "autopilot"
 SETTLE_SECONDS = 300.0
-"""How long a new control leader waits, or the grace period if that is shorter.
+"""How long a new control leader waits before removing nodes. A shorter grace period shortens this wait too.
 
-After a power failure, other nodes may still be starting. The wait also follows a refusal, since every plan queries all
-nodes.
+After a power failure, other nodes may still be starting. Autopilot also waits this long after a refused removal, since
+planning queries all nodes.
 """
 CALL_SECONDS = 20.0
 REMOVALS_READ = 100
 PLANNED_MAX = 3
-"""Only the nodes that have been dead longest get a plan."""
+"""The most removals that are planned per poll, starting with the node that has been dead longest."""
 
 
 class Autopilot:
@@ -46,7 +46,11 @@ class Autopilot:
     quiet_seconds = UNTIL_CHANGE
 
     def __init__(self, *, meta: JobMeta, jobs: JobStore, clock: Clock, now_ms: Callable[[], int]) -> None:
-        """`now_ms` returns the Raft log's time, because a leader whose clock jumps ahead stays leader for a moment."""
+        """Creates the worker.
+
+        `now_ms` returns the Raft log's time. The local clock is unsafe, because a leader whose clock jumps ahead stays
+        leader for a moment.
+        """
         self._meta, self._jobs, self._clock, self._now_ms = meta, jobs, clock, now_ms
         self._waiting_since: float | None = None
 

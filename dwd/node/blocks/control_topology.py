@@ -17,7 +17,7 @@ from dwd.meta.view import ControlView
 
 
 class ControlTopology:
-    """Implements `dwd.blocks.placement.topology.Topology`; rebuilt when control's snapshot object changes."""
+    """Implements `dwd.blocks.placement.topology.Topology`. Its cache is rebuilt when the control state changes."""
 
     def __init__(self, node: NodeId, view: ControlView) -> None:
         self._node = node

@@ -30,7 +30,7 @@ class Inspection:
     mount: Path
     inner_path: str
     is_newest: bool
-    """Whether the directory has a start token that this node expects, which shows that it is not an old copy."""
+    """Whether the directory holds the token that this node last wrote to it. An old copy holds an older token."""
     file_system_id: int = 0
 
     def require_empty_disk(self, known: KnownDevice, *, may_be_absent: bool) -> None:

@@ -29,9 +29,12 @@ CALL_SECONDS = 5.0
 START_SECONDS = 15.0
 """How long the first decision about empty directories may delay a start."""
 COPY_AFTER_SECONDS = 60.0
-"""A disk is a copy if its device has worked on another node for this long while the disk was here."""
+"""A local disk counts as a clone once the same device has also been working on another node for this long."""
 COPY_WAITS_MS = 600_000
-"""A copy takes over only when the original has been failed for this long, and not while its node is just down."""
+"""A clone replaces the original device only after the original has been failed for this long.
+
+An original whose node is merely down is not replaced.
+"""
 
 
 class DeviceMembership:
@@ -58,7 +61,10 @@ class DeviceMembership:
         """The device that is open in each directory, and since when."""
 
     def why_starting(self) -> str:
-        """Returns why the node is not ready while a replacement disk joins, so scripts do not await repair early."""
+        """Returns why the node is not ready while a replacement disk is joining, or an empty string.
+
+        Delaying readiness keeps scripts from checking on repair before the new disk has joined.
+        """
         if self._clock.monotonic() >= self._decide_by:
             return ""
         topology = self._meta.view.topology_or_none()
@@ -81,7 +87,7 @@ class DeviceMembership:
                     await self._readmit_device(slot, slot.device)
                 elif slot.is_empty and await self._may_format(slot):
                     allowed.append(slot)
-                await self._give_up_displaced(slot)
+                await self._mark_displaced_lost(slot)
             except DwError as error:
                 errors.append(error)
         if formats := [self._monitor.check_soon(slot, may_format=True) for slot in allowed]:
@@ -161,8 +167,11 @@ class DeviceMembership:
         absent = expected - {other.id for other in self._opener.slots if other.content is Content.DEVICE}
         return not absent or await self._can_rebuild(absent)
 
-    async def _give_up_displaced(self, slot: DeviceDir) -> None:
-        """Asks the announcer to mark a device as lost if another has taken its directory and it can be rebuilt."""
+    async def _mark_displaced_lost(self, slot: DeviceDir) -> None:
+        """Queues devices that this directory held earlier to be reported to the cluster as lost.
+
+        A device is queued only if another device now occupies the directory and the old device's data can be rebuilt.
+        """
         entries = self._opener.known.entries
         for device in entries[slot.path].displaced if slot.path in entries else ():
             row = self._meta.view.topology().device(device)

@@ -106,10 +106,10 @@ class DeviceOpener:
                 self.known.update(slot.path, _UNKNOWN)
         for _rank, slot, marker, inspection in sorted(candidates, key=lambda entry: (entry[0], entry[1].path)):
             with suppress(Conflict):
-                self._claim(slot, marker.device, inspection)
+                self._assign_device(slot, marker.device, inspection)
 
     async def open(self, slot: DeviceDir, *, at_start: bool = False) -> DwError | None:
-        """Opens the directory. If that fails, it returns the error, and the slot has the reason."""
+        """Opens the directory's device. On failure, returns the error and stores its message in `slot.reason`."""
         try:
             await self._open(slot, at_start=at_start)
         except DwError as error:
@@ -130,7 +130,7 @@ class DeviceOpener:
     async def has_marker(self, slot: DeviceDir) -> bool:
         """Returns whether the directory contains a device's marker."""
         try:
-            return await self._run(slot, partial(self._setup.files.exists, slot.path / MARKER))
+            return await self._run_in_pool(slot, partial(self._setup.files.exists, slot.path / MARKER))
         except DwError:
             return False
 
@@ -152,13 +152,19 @@ class DeviceOpener:
                 slot.content = Content.UNKNOWN
 
     async def renew_token(self, slot: DeviceDir) -> None:
-        """Marks the directory as the newest copy of its device. A full disk serves without that mark."""
+        """Marks the directory as the newest copy of its device.
+
+        If the disk is too full to write the token, the device serves without it.
+        """
         slot.has_old_token = False
         with suppress(NoSpace):
-            await self._run(slot, partial(self._setup.starts.renew, slot.path))
+            await self._run_in_pool(slot, partial(self._setup.starts.renew, slot.path))
 
     def forget_displaced(self, device: DeviceId) -> None:
-        """Stops tracking a displaced device, because it was found or the cluster no longer counts on it here."""
+        """Stops tracking a device whose directory now holds another device.
+
+        Called when the device has been found again, or when the cluster no longer expects it on this node.
+        """
         for slot in self.slots:
             slot.given_up = tuple(other for other in slot.given_up if other != device)
         for path, known in list(self.known.entries.items()):
@@ -175,9 +181,11 @@ class DeviceOpener:
         marker, replaced = inspection.marker, slot.id
         if marker is None:
             await self._require_formattable(slot, inspection, previous, at_start=at_start)
-            marker = await self._run(slot, partial(format_device, setup.files, slot.path, setup.cluster, setup.rng))
+            marker = await self._run_in_pool(
+                slot, partial(format_device, setup.files, slot.path, setup.cluster, setup.rng)
+            )
             _log.info("formatted a new device", path=str(slot.path), device=hex_id(marker.device))
-        self._claim(slot, marker.device, inspection)
+        self._assign_device(slot, marker.device, inspection)
         options = DeviceOptions(
             scratch=setup.paths.data / "indexes",
             vfs=setup.vfs,
@@ -186,10 +194,10 @@ class DeviceOpener:
         )
         device = await setup.open(slot.path, marker, options, self._pools[slot.path])
         try:
-            slot.suspect = "" if inspection.marker is None else await self._find_suspicion(slot, device)
+            slot.suspect = "" if inspection.marker is None else await self._explain_missing_fragments(slot, device)
             if not slot.suspect and device.state is not DeviceState.READ_ONLY:
                 await self.renew_token(slot)
-            slot.capacity_bytes = (await self._run(slot, partial(setup.files.free_bytes, slot.path)))[1]
+            slot.capacity_bytes = (await self._run_in_pool(slot, partial(setup.files.free_bytes, slot.path)))[1]
         except BaseException:
             setup.remove(device.id)
             await device.close()
@@ -212,7 +220,7 @@ class DeviceOpener:
         went_with_data = at_start and setup.data_is_fresh and slot.path.is_relative_to(setup.paths.data)
         inspection.require_empty_disk(known, may_be_absent=went_with_data or known == _UNKNOWN)
         if went_with_data:
-            await self._run(slot, partial(setup.files.make_directory, slot.path))
+            await self._run_in_pool(slot, partial(setup.files.make_directory, slot.path))
         if inspection.seems_unmounted(known):
             slot.content = Content.MOUNT_POINT
         else:
@@ -225,7 +233,7 @@ class DeviceOpener:
                 hint="see `dwctl help replace-a-disk`",
             )
 
-    def _claim(self, slot: DeviceDir, device: DeviceId, inspection: Inspection) -> None:
+    def _assign_device(self, slot: DeviceDir, device: DeviceId, inspection: Inspection) -> None:
         """Records that the device is in this directory. Raises Conflict if it is in another one too."""
         for other in self.slots:
             if other is not slot and other.id == device:
@@ -263,17 +271,17 @@ class DeviceOpener:
             return
         raise Conflict("node.device_cloned", f"{inspection.path} {problem}")
 
-    async def _find_suspicion(self, slot: DeviceDir, device: OwnDevice) -> str:
+    async def _explain_missing_fragments(self, slot: DeviceDir, device: OwnDevice) -> str:
         """Returns why the device may lack fragments that the cluster expects on it, or an empty string."""
         if device.state is DeviceState.READ_ONLY:
             return ""  # its token cannot be renewed; what is missing shows when its data moves away
-        if await self._run(slot, partial(self._setup.starts.is_old, slot.path)):
+        if await self._run_in_pool(slot, partial(self._setup.starts.is_old, slot.path)):
             return "it came back at another path, or with an older copy of its data"
         return LOST_FRAGMENTS if device.lost_places else ""
 
     def _inspect(self, slot: DeviceDir) -> Awaitable[Inspection]:
         setup = self._setup
-        return self._run(slot, partial(inspect_directory, setup.files, slot.path, setup.cluster, setup.starts))
+        return self._run_in_pool(slot, partial(inspect_directory, setup.files, slot.path, setup.cluster, setup.starts))
 
-    def _run(self, slot: DeviceDir, work: Callable[[], R]) -> Awaitable[R]:
+    def _run_in_pool(self, slot: DeviceDir, work: Callable[[], R]) -> Awaitable[R]:
         return asyncio.get_running_loop().run_in_executor(self._pools[slot.path], work)

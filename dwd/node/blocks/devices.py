@@ -37,16 +37,16 @@ class Content(Enum):
     """What a directory was last seen to contain."""
 
     UNKNOWN = auto()
-    """It has not been read, or contains something that this node cannot use."""
+    """The directory has not been read, or contains something that this node cannot use."""
     DEVICE = auto()
     MISSING = auto()
-    """Its device is missing, and it cannot become a new one: it is unmounted, absent or has other files."""
+    """The device is missing, and the directory cannot be formatted: it is unmounted, absent or has other files."""
     EMPTY = auto()
-    """It has been empty since the node started, as a replacement disk would be."""
+    """The directory has been empty since the node started, as a replacement disk would be."""
     EMPTIED = auto()
-    """It became empty while the node was running."""
+    """The directory became empty while the node was running."""
     MOUNT_POINT = auto()
-    """It is empty, and seems to be the bare mount point of its disk."""
+    """The directory is empty, and seems to be a mount point whose disk is not mounted."""
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
@@ -64,7 +64,10 @@ class DeviceDir:
     device: OwnDevice | None = None
     reason: str = ""
     given_up: tuple[DeviceId, ...] = ()
-    """Devices that it held earlier and that can be rebuilt, until the cluster has marked them lost."""
+    """Devices that this directory held earlier and whose data can be rebuilt.
+
+    Each stays listed until the cluster has marked it as lost.
+    """
     capacity_bytes: int = 0
     suspect: str = ""
     """Why the device may be missing fragments. It is cleared once the cluster has been told."""
@@ -86,9 +89,10 @@ class DeviceSet:
     """All devices of this node, in the order of the settings."""
 
     def __init__(self, slots: list[DeviceDir], starts: StartTokens | None = None) -> None:
-        """With `starts`, `clear_suspicion` renews start tokens itself, and may block.
+        """Creates the set.
 
-        A daemon leaves that to its monitor.
+        If `starts` is given, `clear_suspicion` writes the directory's new start token itself, and may block. The daemon
+        omits `starts`, and its device monitor writes the token.
         """
         self.slots = slots
         self._starts = starts

@@ -180,13 +180,13 @@ def _build_presence(
 def watch_repair_pace(view: ControlView, storage: Storage, node: NodeId) -> None:
     """Applies the pace that operators set to this node's devices, now and whenever it changes."""
 
-    def follow() -> None:
+    def apply_pace() -> None:
         topology = view.topology_or_none()
         if topology is not None:
             storage.fragments.pacing.fixed = PACE.of(topology, node=node)
 
-    view.watch(follow)
-    follow()
+    view.watch(apply_pace)
+    apply_pace()
 
 
 def scrub_days(view: ControlView, node: NodeId) -> float:

@@ -40,7 +40,7 @@ class KnownDevices:
             self.is_damaged = not isinstance(error, FileNotFoundError)
 
     def update(self, directory: Path, known: KnownDevice) -> None:
-        """Saves a changed entry. A failure is only logged: a full metadata disk must not take devices out."""
+        """Saves a changed entry. Failures are only logged, so that a full metadata disk does not disable devices."""
         if self.entries.get(directory) == known:
             return
         self.entries[directory] = known

@@ -12,7 +12,10 @@ from dwd.node.network import Network
 from dwd.objects.context import Context
 
 NEARLY_FULL_RESERVES = 1.5
-"""Pins end when a device's free space falls to this multiple of its reserve, which is before it refuses writes."""
+"""Reads stop protecting blocks from deletion once a device's free space falls to this multiple of its reserve.
+
+This happens before the device starts to refuse writes.
+"""
 
 
 def may_have_pins(row: NodeRow, unix_ms: int) -> bool:
@@ -26,21 +29,21 @@ def may_have_pins(row: NodeRow, unix_ms: int) -> bool:
 
 
 def connect_pins(own_node: NodeId, network: Network, context: Context, devices: DeviceService) -> None:
-    """Registers the service, and lets `context.pins` ask the whole cluster."""
+    """Serves pin queries from other nodes, and lets `context.pins` query the pins of the whole cluster."""
 
-    async def answer(query: PinQuery) -> PinAnswer:
+    async def handle_query(query: PinQuery) -> PinAnswer:
         if not query.checks_space:
             return await context.pins.answer(query)
         disks = await devices.stats(recount=False)
         full = (disk for disk in disks if disk.available_bytes < NEARLY_FULL_RESERVES * disk.reserve_bytes)
         return PinAnswer(full_devices=tuple(disk.device for disk in full if disk.total_bytes))
 
-    async def ask_node(node: NodeId, query: PinQuery) -> PinAnswer:
-        return await (answer(query) if node == own_node else ask_peer(network.channels, node, query))
+    async def query_node(node: NodeId, query: PinQuery) -> PinAnswer:
+        return await (handle_query(query) if node == own_node else ask_peer(network.channels, node, query))
 
     def list_nodes() -> dict[NodeId, bool]:
         rows = context.meta.view.topology().nodes
         return {row.node: may_have_pins(row, context.clock.unix_ms()) for row in rows} | {own_node: True}
 
-    serve_pins(network.server, answer)
-    context.pins.ask_cluster = ClusterPins(list_nodes, ask_node, context.clock).ask
+    serve_pins(network.server, handle_query)
+    context.pins.ask_cluster = ClusterPins(list_nodes, query_node, context.clock).ask

@@ -74,6 +74,7 @@ class NodeBlockReports:
         return self._devices.list_unused()
 
     def exposure(self) -> Exposure:
+        """Returns the counts of degraded and at-risk blocks, and the shards that have not been counted yet."""
         tally = self._walker.get_health_counts()
         return Exposure(degraded=tally.degraded, at_risk=tally.at_risk, uncounted=self._walker.list_uncounted_shards())
 

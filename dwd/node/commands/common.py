@@ -25,18 +25,18 @@ JsonFlag = Annotated[bool, typer.Option("--json", help="Print JSON for scripts."
 def seconds_option(least: int, meaning: str) -> Any:
     """Declares an option that takes a number of seconds, or a duration."""
 
-    def seconds(text: object) -> float:
+    def parse_seconds(text: object) -> float:
         with suppress(ValueError):
             if (number := float(convert_to_unit(str(text), "seconds"))) >= least:
                 return number
         raise typer.BadParameter(f"specify {least} or more seconds, or a duration like 5m")
 
-    return typer.Option(parser=seconds, metavar="TIME", help=meaning)
+    return typer.Option(parser=parse_seconds, metavar="TIME", help=meaning)
 
 
 @contextmanager
 def translate_argument_errors() -> Iterator[None]:
-    """Raises InvalidArgument for an argument that is not UTF-8, and for a path that can name no file.
+    """Converts errors caused by non-UTF-8 arguments or invalid paths into InvalidArgument.
 
     Other OS errors propagate, because they may be a failure of the daemon.
     """

@@ -1,4 +1,4 @@
-"""The commands that ask a binary about releases and formats: about, trial, examine, migrate."""
+"""The commands about, trial, examine and migrate, which check this binary's compatibility and migrate data."""
 
 from __future__ import annotations
 

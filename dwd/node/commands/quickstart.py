@@ -62,11 +62,11 @@ def quickstart(
         first_key=desired.key,
     )
     set_up = None if desired == DesiredState() else partial(provision, folder, settings, desired)
-    notifier = notifier_from(os.environ, greet=lambda: _greet(folder, settings))
+    notifier = notifier_from(os.environ, greet=lambda: _print_welcome(folder, settings))
     sys.exit(run_daemon(settings, notifier=notifier, set_up=set_up))
 
 
-def _greet(folder: Path, settings: Settings) -> None:
+def _print_welcome(folder: Path, settings: Settings) -> None:
     from dwd.node.setup.quickstart import ENV, endpoint
 
     say(

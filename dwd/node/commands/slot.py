@@ -1,4 +1,4 @@
-"""`dwd slot`: releases side by side on this machine, and the supervisor that runs one of them."""
+"""The `dwd slot` commands, which install releases side by side and run the active release under a supervisor."""
 
 from __future__ import annotations
 

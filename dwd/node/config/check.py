@@ -31,17 +31,17 @@ LATEST = datetime(2100, 1, 1, tzinfo=UTC)
 def check(settings: Settings, *, clock: Clock, own_ports: Container[int] = ()) -> list[Fault]:
     """Returns all problems found. Skips `own_ports`, on which this node's daemon already listens."""
     return [
-        *_clock(clock),
+        *_check_clock(clock),
         *_check_fips(settings),
         *_check_directories(settings),
         *_check_identity(settings, clock),
         *_check_certificates(settings, clock),
         *_check_hook(settings.upgrade.hook),
-        *_listeners(settings, own_ports),
+        *_check_listeners(settings, own_ports),
     ]
 
 
-def _clock(clock: Clock) -> Iterator[Fault]:
+def _check_clock(clock: Clock) -> Iterator[Fault]:
     now = datetime.fromtimestamp(clock.unix_ms() / 1000, UTC)
     if not EARLIEST <= now < LATEST:
         yield Fault(
@@ -151,7 +151,7 @@ def _find_read_error(path: Path) -> str | None:
     return None
 
 
-def _listeners(settings: Settings, own_ports: Container[int]) -> Iterator[Fault]:
+def _check_listeners(settings: Settings, own_ports: Container[int]) -> Iterator[Fault]:
     for name, address in settings.listen_addresses.items():
         if address.port in own_ports:
             continue

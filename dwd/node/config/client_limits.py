@@ -13,7 +13,7 @@ from dwd.runtime import resources
 
 S3_CONNECTIONS_MIN = 1_024
 S3_CONNECTIONS_MAX = 8_192
-"""Both limits are per process. One event loop cannot sustain more concurrent transfers."""
+"""The most S3 connections per process. One event loop cannot sustain more concurrent transfers."""
 ADMIN_CONNECTIONS_MIN = 128
 ADMIN_CONNECTIONS_MAX = 4_096
 MEMORY_PER_S3_CONNECTION = 512 * KIB
@@ -49,9 +49,10 @@ def choose_transfers(settings: Settings, connections: int, *, workers: int = 0) 
 
 
 def choose_worker_bytes(settings: Settings) -> int:
-    """Returns the default of `worker_bytes_max`.
+    """Returns the default memory limit of a gateway worker (`worker_bytes_max`).
 
-    A container that reaches its limit can be killed as a whole, so this is at most a worker's share of it.
+    A container that reaches its memory limit can be killed as a whole. The default is therefore at most one worker's
+    share of the container's memory.
     """
     workers, ceiling = settings.gateway.workers, Gateway().worker_bytes_max
     if not workers:
@@ -73,5 +74,5 @@ def choose_shard_processes(settings: Settings) -> int:
 
 
 def divide_limit(total: int, processes: int, *, least: int) -> int:
-    """Returns one process's share, which is not divided below `least`."""
+    """Divides a node-wide limit among processes. Each gets at least `least`, or `total` if that is smaller."""
     return max(ceil(total / processes), min(total, least))

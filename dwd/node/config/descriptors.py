@@ -29,7 +29,7 @@ See `dwd.blocks.devices.volumes.open_files`.
 """
 FILES_OF_LOG = 32
 FILES_OF_PROCESS = 192
-"""Event loop, threads' pipes, logs, snapshots, and channels to some hundred nodes."""
+"""The descriptors for the event loop, thread pipes, logs, snapshots, and channels to a few hundred nodes."""
 S3_CONNECTIONS_BASE = 4_096
 CONNECTIONS_MIN = 64
 """The number of connections that the listeners share, however low the descriptor limit is."""

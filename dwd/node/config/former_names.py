@@ -22,7 +22,7 @@ class FormerName:
     found: str
     now: str
     version: int
-    """The active version that brought the new name."""
+    """The cluster version that introduced the new name."""
     doubled: bool = False
     """Whether the new name is also set."""
 

@@ -50,7 +50,7 @@ def load(path: Path | None, env: Mapping[str, str]) -> Settings:
 
 
 def load_with_former_names(path: Path | None, env: Mapping[str, str]) -> tuple[Settings, list[FormerName]]:
-    """Does what `load` does, and also returns what was set under a former name."""
+    """Loads the settings like `load`, and also returns the deprecated setting names that were used."""
     settings, former, faults = load_with_faults(path, env)
     if faults:
         raise build_config_error(path, faults)
@@ -64,7 +64,7 @@ def load_with_faults(path: Path | None, env: Mapping[str, str]) -> tuple[Setting
     former = [*modernize_file(tree), *modernize_variables(variables, ENV_PREFIX)]
     faults += [name.fault for name in former if not name.is_accepted]
     origins: dict[str, str] = {}
-    faults += _override(tree, variables, origins)
+    faults += _apply_environment(tree, variables, origins)
     faults += _drop_unknown(tree, Settings, ())
     _choose_processes(tree)
     settings, refused = _validate(tree, origins)
@@ -87,7 +87,7 @@ def load_leniently(path: Path | None, env: Mapping[str, str]) -> Settings:
     """
     whole, faults = ({}, []) if path is None else _parse(path)
     origins: dict[str, str] = {}
-    _override(whole, env, origins)
+    _apply_environment(whole, env, origins)
     tree = {
         section: {key: whole[section][key] for key in keys if key in whole[section]}
         for section, keys in _SUPERVISOR_KEYS.items()
@@ -125,7 +125,7 @@ def _parse(path: Path) -> tuple[Tree, list[Fault]]:
         raise StorageFailed("config.unreadable", f"cannot read {path}: {error.strerror}") from error
 
 
-def _override(tree: Tree, env: Mapping[str, str], origins: dict[str, str]) -> list[Fault]:
+def _apply_environment(tree: Tree, env: Mapping[str, str], origins: dict[str, str]) -> list[Fault]:
     """Applies the environment's values to `tree`, and records in `origins` which variable set each path."""
     known = {
         f"{ENV_PREFIX}{section}_{key}".upper(): (section, key)
@@ -169,7 +169,7 @@ def _drop_unknown(tree: Tree, model: type[BaseModel], place: Place) -> list[Faul
         if key not in model.model_fields:
             del tree[key]
             what = "unknown section" if not place else "unknown key"
-            faults.append(_key_fault(path=_path(here), message=what, hint=_suggest(key, model, place)))
+            faults.append(_key_fault(path=_format_path(here), message=what, hint=_suggest(key, model, place)))
         elif key in sections:
             nested = tree[key]
             rows = nested if isinstance(nested, list) else [nested]
@@ -196,7 +196,7 @@ def _validate(tree: Tree, origins: Mapping[str, str]) -> tuple[Settings, list[Fa
 
 
 def _build_value_fault(place: Place, detail: Mapping[str, Any]) -> Fault:
-    path, message = _path(place), _format_message(place, detail)
+    path, message = _format_path(place), _format_message(place, detail)
     section, *keys = (part for part in place if isinstance(part, str))
     field = sections_of(Settings)[section].model_fields.get(keys[0]) if keys else None
     if field is None:
@@ -271,7 +271,7 @@ def _suggest_nearest(word: str, known: Iterable[str]) -> str:
     return f"did you mean {close[0]}?" if close else ""
 
 
-def _path(place: Place) -> str:
+def _format_path(place: Place) -> str:
     text = ""
     for part in place:
         text += f"[{part}]" if isinstance(part, int) else f".{part}" if text else part

@@ -26,7 +26,7 @@ class DataMarker:
     node: str
     version: int
     series: str
-    """The name of that version's series, for a binary that is too old to know it."""
+    """The release series of `version`, such as "1.1". It is stored for binaries too old to know that version."""
 
 
 def read_marker(files: Files, path: Path) -> DataMarker:

@@ -1,4 +1,7 @@
-"""Every format that has a version, with the newest that this binary reads. `dwd about` and docs/versions.md show it."""
+"""Lists every versioned data format, with the newest version that this binary reads.
+
+`dwd about` and docs/versions.md show this list.
+"""
 
 from __future__ import annotations
 

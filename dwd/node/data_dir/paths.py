@@ -1,4 +1,4 @@
-"""Claims the data directory, which keeps a second daemon and another node out."""
+"""Locks the data directory and checks its owner, so that neither a second daemon nor another node can use it."""
 
 from __future__ import annotations
 

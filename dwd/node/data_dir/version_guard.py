@@ -27,7 +27,10 @@ _log = structlog.get_logger("dwd.node")
 
 
 class VersionGuard:
-    """The worker that tracks the active version, with no I/O until it changes. `on_outside` stops the node."""
+    """The worker that saves the cluster's active version. It does no I/O until the version changes.
+
+    `on_outside` stops the node, and is called if this binary does not support the version.
+    """
 
     name = "node.window"
     idle_seconds = 5.0
@@ -76,7 +79,10 @@ class VersionGuard:
             self._marked = version
 
     def _require_supported(self) -> None:
-        """Detects a version that the marker does not show, because this node was down or its data is new."""
+        """Raises VersionRefused if the control group's version is too new for this binary.
+
+        node.json does not show such a version if this node was down, or if its data directory is new.
+        """
         if not self._host.serves(CONTROL_GROUP):
             with suppress(NotFound):
                 failed = self._host.status(CONTROL_GROUP).failed
@@ -86,7 +92,10 @@ class VersionGuard:
 
 @asynccontextmanager
 async def guard_version(node_context: NodeContext, metadata: Metadata) -> AsyncIterator[VersionGuard]:
-    """Saves the version once more on exit, because a rollback starts the earlier binary immediately."""
+    """Yields a `VersionGuard`, and saves the active version once more on exit.
+
+    The last save is needed because a rollback starts the earlier binary immediately.
+    """
     worker = VersionGuard(
         host=metadata.host,
         meta=metadata.client,

@@ -89,7 +89,7 @@ class DeviceProcess:
             name="device process", fields={"device": hex_id(self.id)}, count_replacement=lambda: _REPLACED.add(1)
         )
         self._supervisor = WorkerProcess(
-            0, self._start, setup.limits, self._changed, clock=setup.clock, tasks=setup.tasks, kind=kind
+            0, self._start, setup.limits, self._on_state_change, clock=setup.clock, tasks=setup.tasks, kind=kind
         )
         self._running = setup.tasks.spawn(self._supervisor.run(), name="supervisor")
         self._running.add_done_callback(lambda _: self._settled.set())
@@ -98,7 +98,7 @@ class DeviceProcess:
     def status(self) -> Status:
         """The device's status, at most one heartbeat old."""
         child, supervisor = self._child, self._supervisor
-        if child is not None and child.status.state is not DeviceState.CLOSED and self._responds:
+        if child is not None and child.status.state is not DeviceState.CLOSED and self._is_responsive:
             return child.status
         silent = supervisor.state is GatewayWorkerState.SILENT
         problem = "does not respond" if silent else supervisor.last_end or "is not running"
@@ -121,7 +121,10 @@ class DeviceProcess:
         return self.state in {DeviceState.OPEN, DeviceState.READ_ONLY}
 
     async def open(self) -> None:
-        """Waits for the first process. Raises as `Device.open`, and Unavailable if that process does not start."""
+        """Waits for the first process to start, and opens the device in it.
+
+        Raises the errors of `Device.open`, or Unavailable if the process does not start.
+        """
         _ = await self._settled.wait()
         await self.reopen()
 
@@ -177,30 +180,33 @@ class DeviceProcess:
         try:
             _ = socket.send_fds(child.streams, [to_json(stream)], [connection.fileno()])
         except OSError as error:
-            raise self._unavailable(f"takes no connection: {error.strerror}") from error
+            raise self._unavailable_error(f"takes no connection: {error.strerror}") from error
         return child.gone
 
     @property
-    def _responds(self) -> bool:
+    def _is_responsive(self) -> bool:
         is_there = self._child is not None and not self._child.gone.done()
         return is_there and self._supervisor.state is GatewayWorkerState.SERVING
 
     def _require_child(self) -> _Child:
-        if self._child is None or not self._responds:
-            raise self._unavailable(self._supervisor.last_end or "does not respond")
+        if self._child is None or not self._is_responsive:
+            raise self._unavailable_error(self._supervisor.last_end or "does not respond")
         return self._child
 
-    def _unavailable(self, fate: str) -> Unavailable:
+    def _unavailable_error(self, fate: str) -> Unavailable:
         return Unavailable("blocks.device_process", f"the process of device {hex_id(self.id)} {fate}")
 
-    def _changed(self) -> None:
+    def _on_state_change(self) -> None:
         if self._supervisor.state is not GatewayWorkerState.STARTING:
             self._settled.set()
-        if self._responds and self._supervisor.replaced:
+        if self._is_responsive and self._supervisor.replaced:
             self.setup.on_restart()
 
     def _connect_sibling(self, streams: socket.socket) -> None:
-        """Passes a stream that the process has opened with a `LocalDialer` to the process of another device."""
+        """Forwards a socket from this device's process to another device's process.
+
+        The sending process opened the stream with a `LocalDialer`.
+        """
         with suppress(OSError, Unavailable):  # the process sees its stream end
             device, descriptors, *_ = socket.recv_fds(streams, STREAM_BYTES_MAX, 1)
             for descriptor in descriptors:

@@ -76,6 +76,7 @@ class ProcessFragments:
     async def held(
         self, device: DeviceId, blocks: Sequence[BlockId], *, verify: bool, deadline: float
     ) -> tuple[HeldFragment, ...]:
+        """Returns the fragments of these blocks that the device stores."""
         return await self._client.held(self._node, device, blocks, verify=verify, deadline=deadline)
 
     async def purge(self, device: DeviceId, order: int, buckets: frozenset[str], *, deadline: float) -> int:
@@ -126,7 +127,7 @@ class _Client(FragmentClient):
 
 
 async def _connect(process: DeviceProcess, ending: ExitStack) -> Opened[Buffer]:
-    def pass_on(far: socket.socket) -> None:
+    def send_to_process(far: socket.socket) -> None:
         _ = process.send_socket(far, NewStream())
 
-    return await open_local_stream(pass_on, ending)
+    return await open_local_stream(send_to_process, ending)

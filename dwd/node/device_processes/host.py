@@ -60,7 +60,7 @@ class ProcessHost:
             tasks=self._tasks,
             calls=handlers_of(self.shard_server),
             pace=self._build_pace,
-            on_report=self._take,
+            on_report=self._handle_report,
             on_restart=self._notify_restart,
             pass_local=self.pass_local,
         )
@@ -113,7 +113,7 @@ class ProcessHost:
             repair_ceiling=pacing.ceiling, repair_fixed=pacing.fixed, lag=pacing.lag(), scrub_days=self.scrub_days()
         )
 
-    def _take(self, process: DeviceProcess, report: Report) -> None:
+    def _handle_report(self, process: DeviceProcess, report: Report) -> None:
         self.fragments.pacing.reported[process.id] = report.status.repair_rate
         for finding in report.findings:
             self.findings.enqueue(finding)
@@ -125,7 +125,7 @@ class ProcessHost:
 
 
 class _Steps:
-    """Runs one step of the worker of this name in each process."""
+    """A proxy worker that runs the background worker called `name` in each device process, one step at a time."""
 
     def __init__(self, name: str, processes: Mapping[DeviceId, DeviceProcess], tasks: Tasks) -> None:
         self.name, self._processes, self._steps = name, processes, IsolatedSteps[DeviceProcess](tasks)
@@ -133,19 +133,19 @@ class _Steps:
 
     @property
     def idle_seconds(self) -> float:
-        rests = (self._idle_seconds.get(process.id, SHORT_SECONDS) for process in self._serving())
+        rests = (self._idle_seconds.get(process.id, SHORT_SECONDS) for process in self._list_serving())
         return min(rests, default=SHORT_SECONDS)
 
     async def work(self) -> Progress:
-        return await self._steps.run(self._serving(), self._step)
+        return await self._steps.run(self._list_serving(), self._run_step)
 
-    async def _step(self, process: DeviceProcess) -> bool:
+    async def _run_step(self, process: DeviceProcess) -> bool:
         progress = Progress.THROTTLED
         while progress is Progress.THROTTLED:  # the step is still under way there, and each call waits for it
             progress, self._idle_seconds[process.id] = await process.call(DeviceServer.work, self.name)
         return progress is Progress.BUSY
 
-    def _serving(self) -> Sequence[DeviceProcess]:
+    def _list_serving(self) -> Sequence[DeviceProcess]:
         return [process for process in self._processes.values() if process.serves]
 
 
@@ -171,8 +171,11 @@ class _Scrub(_Steps):
         return {process.id: scrub for process in self._processes.values() if (scrub := process.status.scrub)}
 
     async def order(self, order: str, devices: Collection[DeviceId], *, full_speed: bool) -> None:
-        ordered = [process for process in self._serving() if process.id in devices]
+        """Requests a scrub of the devices. `order` is the id of the request."""
+        ordered = [process for process in self._list_serving() if process.id in devices]
         _ = await self._orders.run(ordered, lambda process: process.update(DeviceServer.order_scrub, order, full_speed))
 
     async def drop_order(self, order: str) -> None:
-        _ = await asyncio.gather(*(process.update(DeviceServer.drop_scrub_order, order) for process in self._serving()))
+        _ = await asyncio.gather(
+            *(process.update(DeviceServer.drop_scrub_order, order) for process in self._list_serving())
+        )

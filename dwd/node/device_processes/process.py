@@ -72,7 +72,7 @@ async def _serve(descriptor: int, ports_of: PortsOf) -> None:
         server = DeviceServer(host, config, ports.vfs, start_thread_pool(DEVICE_THREADS, "dwd-device"))
         streams = stack.enter_context(socket.socket(fileno=config.streams))
         server.rebuilds = RebuildService(config, host.fragments, streams, daemon, ports.clock, tasks)
-        loop.add_reader(streams, _take_stream, streams, FragmentHandler(host.fragments, ports.clock), tasks)
+        loop.add_reader(streams, _accept_stream, streams, FragmentHandler(host.fragments, ports.clock), tasks)
         stack.callback(loop.remove_reader, streams)
         loop.add_signal_handler(signal.SIGTERM, setattr, server, "leaving", True)
         WorkerRunner(tasks, ports.clock, SystemRng()).add(TrimWorker())
@@ -87,7 +87,7 @@ async def _serve(descriptor: int, ports_of: PortsOf) -> None:
         await answer_calls(heartbeats, {**handlers_of(server), Verb.DRAIN: drain}, ports.clock, tasks)
 
 
-def _take_stream(streams: socket.socket, handler: FragmentHandler, tasks: Tasks) -> None:
+def _accept_stream(streams: socket.socket, handler: FragmentHandler, tasks: Tasks) -> None:
     message, descriptors, *_ = socket.recv_fds(streams, STREAM_BYTES_MAX, 1)
     for descriptor in descriptors:
         stream = from_json(NewStream, message)

@@ -26,7 +26,7 @@ from dwd.node.device_processes.rebuild_calls import RebuildCall, RebuildOptions,
 from dwd.node.device_processes.server import DeviceServer
 
 WORK_SHARE = 0.95
-"""The process gets this share of the time, so that its report still arrives when a device hangs."""
+"""The device process gets this share of the time limit, so that its report arrives even if a device hangs."""
 
 _log = structlog.get_logger("dwd.blocks")
 
@@ -44,6 +44,7 @@ class RebuildDispatcher:
     clock: Clock
 
     def answers(self, device: DeviceId) -> bool:
+        """Returns whether the device is responding, according to the daemon's rebuilder."""
         return self.fallback.answers(device)
 
     async def rebuild(self, order: RebuildOrder, *, deadline: float) -> RebuildReport:

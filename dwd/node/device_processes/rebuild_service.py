@@ -1,6 +1,6 @@
-"""Opens a `RebuildSession` when the process of a device gets an order, and closes it when orders stop.
+"""Opens a `RebuildSession` when a device process gets a rebuild request, and closes it when requests stop.
 
-Its code is imported at the first order, so a device that never rebuilds does not hold gRPC in memory.
+The session's module is imported at the first request, so a process that never rebuilds does not load gRPC.
 """
 
 from __future__ import annotations
@@ -66,13 +66,13 @@ class RebuildService:
         if (make := await asyncio.to_thread(_import_session, self._config.build)) is None:
             raise Unavailable("blocks.device_process", "another version was installed since this process started")
         session = make(call, self._config.marker.device, self._local, self._siblings, self._fetch_layout, self._clock)
-        _ = self._tasks.spawn(self._watch(session), name="rebuild")
+        _ = self._tasks.spawn(self._monitor_until_idle(session), name="rebuild")
         return session
 
     async def _fetch_layout(self, epoch: LayoutEpoch) -> bytes:
         return await invoke(self._daemon, ShardServer.fetch_layout, epoch)
 
-    async def _watch(self, session: RebuildSession) -> None:
+    async def _monitor_until_idle(self, session: RebuildSession) -> None:
         """Measures the event loop's lag until the session is idle, and then closes the session."""
         try:
             while (now := self._clock.monotonic()) < self._idle_since + IDLE_SECONDS or self._running:
@@ -86,7 +86,7 @@ class RebuildService:
 
 @cache
 def _import_session(build: str) -> type[RebuildSession] | None:
-    """Returns None if the sources on disk are no longer those that this process runs."""
+    """Imports `RebuildSession`. Returns None instead if the installed code has changed since this process started."""
     if build != build_on_disk():
         return None
     from dwd.node.device_processes.rebuild_session import RebuildSession  # noqa: PLC0415 - see the module's docstring

@@ -102,7 +102,7 @@ class RebuildSession:
 
 
 class _ClusterView:
-    """Implements `Directory`, and the part of `Topology` that needs no planning."""
+    """The device process's view of the cluster. Implements `Directory` and the lookup methods of `Topology`."""
 
     def __init__(self, node: NodeId, fetch: FetchLayout) -> None:
         self.local_node, self._fetch = node, fetch

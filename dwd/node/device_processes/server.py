@@ -54,7 +54,7 @@ class DeviceServer:
         self.rebuilds: ProcessRebuilds | None = None
         self._metrics = IncrementTracker()
         self._has_new_purge = self.leaving = False
-        host.purges.on_order = self._note_purge
+        host.purges.on_order = self._flag_new_purge
 
     async def heartbeat(self, pace: Pace) -> Report:
         host = self._host
@@ -101,6 +101,7 @@ class DeviceServer:
         return self._build_status()
 
     async def may_return(self) -> bool:
+        """Returns whether the device can be opened again."""
         return self._device is None or await self._device.may_return()
 
     async def stats(self, recount: bool) -> tuple[DeviceStats, ...]:
@@ -139,7 +140,7 @@ class DeviceServer:
         worker = next(item for item in (*self._host.upkeep, self._host.scrub) if item.name == name)
         return await worker.work(), worker.idle_seconds
 
-    def _note_purge(self) -> None:
+    def _flag_new_purge(self) -> None:
         self._has_new_purge = True
 
     def _build_status(self) -> Status:

@@ -44,7 +44,10 @@ class ChangeCounters:
 
 
 class CounterReader:
-    """Reads the counters in a worker. `look` updates `suspects_generation` and `live`, the database's number."""
+    """Reads the change counters in a worker.
+
+    `look` also updates `suspects_generation` and `live`, the generation number of the current control database.
+    """
 
     def __init__(self, descriptor: int) -> None:
         self._memory = mmap.mmap(descriptor, _BYTES, access=mmap.ACCESS_READ)

@@ -28,9 +28,9 @@ from dwd.runtime.observability.increments import Increments
 from dwd.runtime.observability.recent_lines import NewLines
 
 ROUND = struct.Struct(">QQ")
-"""The answer to READ_ROUND: the index to read at, and the number of the live database."""
+"""The reply to READ_ROUND: the log index to read at, and the generation number of the current database."""
 ROUND_REQUEST = struct.Struct(">Q")
-"""A message on the socket of read rounds is a list of these, one for each shard."""
+"""One shard's id in a ReadIndex request. A request has one such entry per shard."""
 ROUND_HEAD = struct.Struct(">Q?")
 """The header of a read round's reply: the shard, and whether an error follows instead of a ROUND."""
 AGE = struct.Struct(">d")
@@ -149,7 +149,10 @@ def encode_head(reply: Reply, record: AccessRecord, spans: bytes) -> bytes:
 
 
 def decode_head(encoded: bytes, record: AccessRecord) -> tuple[Reply, bool, bytes]:
-    """Fills the record. Returns the reply without its bytes, whether these are a stream, and the daemon's spans."""
+    """Decodes the result of `encode_head`, and copies the request's details into `record`.
+
+    Returns the reply without its body, whether the body is streamed, and the daemon's trace spans.
+    """
     head, headers, touched, fields, streams, spans = json.loads(encoded)
     record.caller, record.error, record.s3_error, auth_type, version = fields
     record.facts = RequestFacts(auth_type=auth_type, signature_version=version)

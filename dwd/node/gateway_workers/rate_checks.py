@@ -27,7 +27,7 @@ class RateChecks:
         self._sender: asyncio.Task[None] | None = None
 
     def check(self, caller: str) -> asyncio.Future[None]:
-        """Takes one token. The future fails with Busy or with an IPC error."""
+        """Charges one request to the caller's rate limit. The returned future may fail with Busy or an IPC error."""
         if self._sender is None or self._sender.done():
             self._sender = self._tasks.spawn(self._send(), name="rate checks")
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -47,7 +47,10 @@ class RateChecks:
 
 
 async def answer_rate_checks(request: bytes, keep_rate: Callable[[str], Awaitable[None]]) -> bytes:
-    """Takes the tokens in the daemon. `keep_rate` also counts each refusal."""
+    """Charges a worker's batch of requests to the daemon's rate limiter, and returns the encoded rejections.
+
+    `keep_rate` charges one request, and also counts each rejection.
+    """
     limited = {}
     for caller, requests in json.loads(request).items():
         admitted, refusal = requests, None

@@ -22,7 +22,7 @@ from dwd.runtime.observability.metrics import Audience, counter
 
 WAITING_MAX = 50_000
 BATCH_MAX = 500
-"""Both limits count records plus the objects that are tracked for ransomware detection."""
+"""The size limit of one batch. Like WAITING_MAX, it counts records plus objects tracked to detect ransomware."""
 FOLLOWED_MAX = 100
 """An aggregate record is closed once it tracks this many objects."""
 SAMPLE_EVERY = 4

@@ -68,6 +68,7 @@ class Nodes:
         self._meta, self._certificates, self._clock = meta, certificates, clock
 
     async def topology(self) -> Topology:
+        """Reads the current topology from the control group."""
         return await self._meta.read(GetTopology(), deadline=self._clock.monotonic() + READ_SECONDS)
 
     async def find_failing_nodes(self, is_so: Callable[[Held], bool]) -> tuple[tuple[NodeId, ...], tuple[str, ...]]:
@@ -157,7 +158,7 @@ class RotateAuthorityKind:
             case 2:
                 await self._wait_for_operators(job, old)
             case 3:
-                await self._switch(job, _require_ca(new), old)
+                await self._activate_new_ca(job, _require_ca(new), old)
             case 4:
                 name = _require_ca(new)
                 await self._nodes.wait_for(job, lambda held: held.issuer == name, "nodes without a new certificate")
@@ -208,7 +209,7 @@ class RotateAuthorityKind:
             )
             await job.wait(min(left, LOOK_SECONDS))
 
-    async def _switch(self, job: RunningJob, name: str, old: str) -> None:
+    async def _activate_new_ca(self, job: RunningJob, name: str, old: str) -> None:
         while unaware := await self._tell_regions():
             await job.report(blocker=f"regions that do not trust the new CA yet: {first_few(unaware)}")
             await job.wait(LOOK_SECONDS)

@@ -20,7 +20,10 @@ _log = structlog.get_logger("dwd.node")
 
 
 class KeyringSync:
-    """Call `refresh` when the control group changes. Every holder of the keyring or a view of it gets the new keys."""
+    """Updates this node's keyring in place, so that all users of the keyring and its views get the new keys.
+
+    Call `refresh` when the control group changes.
+    """
 
     def __init__(self, *, identity: Identity, ring: Keyring, keep_at: Path | None, view: ControlView) -> None:
         """`keep_at` is where the keyring is saved. It is None in a gateway worker, since the daemon saves it."""

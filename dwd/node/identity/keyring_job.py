@@ -59,7 +59,7 @@ class RotateKind:
     ) -> JobPlan:
         if arguments:
             raise InvalidArgument("job.unknown_argument", f"{self.name} takes no arguments")
-        topology = await self._topology()
+        topology = await self._read_topology()
         present = _get_keyring_version(topology)
         counts = dict.fromkeys(BoxKind, 0)
         for kind in BoxKind:
@@ -92,7 +92,7 @@ class RotateKind:
                 await self._rewrap_keys(job, version)
             case 2:
                 await self._rewrap_keys(job, version)  # what came while the step before ended
-                topology = await self._topology()
+                topology = await self._read_topology()
                 rings = self._encrypt_for_nodes(topology, self._ring.without_old_keys())
                 await _propose(job, RetireKeys(version=version, rings=rings))
             case _:
@@ -112,7 +112,7 @@ class RotateKind:
         """Leaves the old keys in the keyring. The next rotation retires them."""
 
     async def _create_key(self, job: RunningJob, version: int) -> None:
-        topology = await self._topology()
+        topology = await self._read_topology()
         present = _get_keyring_version(topology)
         if present == version:
             return  # an earlier runner did
@@ -148,7 +148,7 @@ class RotateKind:
             await job.wait(WAIT_SECONDS)
         raise Unavailable("keyring.behind", f"node {hex_id(self._node)} has not received the latest keys yet")
 
-    async def _topology(self) -> Topology:
+    async def _read_topology(self) -> Topology:
         return await self._meta.read(GetTopology(), deadline=self._clock.monotonic() + READ_SECONDS)
 
     async def _read_pages(self, kind: BoxKind) -> AsyncIterator[tuple[SealedBox, ...]]:

@@ -79,7 +79,7 @@ def _own_addresses(settings: Settings) -> dict[str, str]:
 
 
 def _is_context(path: Path) -> bool:
-    """Returns whether the file already holds a context. That is kept, since it may contain more details."""
+    """Returns whether the file already holds a dwctl context. Such a file is kept, since it may have more details."""
     try:
         return "operator" in json.loads(read_text(path))
     except (OSError, ValueError, TypeError, DwError):

@@ -91,7 +91,7 @@ def recover_identity(
         _require_member(stopped.topology, identity, paths)
         checked = _require_expired(identity, stopped, clock, clock_is_right=clock_is_right)
         authority = _load_authority(identity, stopped.topology, files, paths)
-        return _sign(identity, authority, stopped.topology, files, paths, clock, checked, clock_is_right)
+        return _issue_certificate(identity, authority, stopped.topology, files, paths, clock, checked, clock_is_right)
     finally:
         claim.release()
 
@@ -151,7 +151,7 @@ def _require_expired(
         f"its replica of the control group was last changed at {_format_time(last)}",
     )
     if not EARLIEST <= now < LATEST or now < last - BEHIND or now < begins:
-        raise _wrong_clock("is not set, or is behind this node's last recorded time", checked)
+        raise _wrong_clock_error("is not set, or is behind this node's last recorded time", checked)
     if now < ends:
         raise Conflict(
             "recover.still_valid",
@@ -159,11 +159,11 @@ def _require_expired(
             hint="start the daemon; it renews the certificate automatically",
         )
     if now > max(last, ends) + SILENT_MAX and not clock_is_right:
-        raise _wrong_clock(f"is more than {SILENT_MAX.days} days after this node's last recorded time", checked)
+        raise _wrong_clock_error(f"is more than {SILENT_MAX.days} days after this node's last recorded time", checked)
     return checked
 
 
-def _wrong_clock(what: str, checked: tuple[str, ...]) -> SafetyRefused:
+def _wrong_clock_error(what: str, checked: tuple[str, ...]) -> SafetyRefused:
     return SafetyRefused(
         "recover.clock",
         f"this machine's clock {what}: " + "; ".join(checked),
@@ -192,7 +192,7 @@ def _load_authority(identity: Identity, topology: Topology, files: Files, paths:
     raise Corrupt("recover.no_authority", f"cannot decrypt the CA key on this node: {reason}", hint=NO_COPY)
 
 
-def _sign(
+def _issue_certificate(
     identity: Identity,
     authority: Authority,
     topology: Topology,

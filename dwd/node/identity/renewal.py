@@ -93,7 +93,7 @@ class CertificateWorker:
             if self._is_superseded(topology.cluster.authority_certificate):
                 self._own.failing = "this node's copy of the control group is out of date"
                 return Progress.THROTTLED
-            await self._trust(topology)
+            await self._sync_trusted_cas(topology)
             if self._is_due(topology.cluster.authority_certificate):
                 if self._should_delay():
                     return Progress.THROTTLED
@@ -108,16 +108,16 @@ class CertificateWorker:
         return Progress.IDLE
 
     def _is_superseded(self, authority: bytes) -> bool:
-        """Returns whether this CA is older than the node's issuer, and the local control state is stale.
+        """Returns whether the CA is older than this node's current issuer while the local control state is stale.
 
-        A node with an empty data directory replays past rotations. If it signed with a dropped authority, no peer would
-        accept it again.
+        A node with an empty data directory replays past CA rotations. If the node renewed its certificate with a CA
+        that has since been dropped, no peer would accept the node again.
         """
         lives = identities.get_ca_validity_periods(self._own.identity)
         issued = lives[identities.issuer_name(self._own.identity)].begins_unix_ms
         return get_validity_period(load_certificate(authority)).begins_unix_ms < issued and not self._is_fresh()
 
-    async def _trust(self, topology: Topology) -> None:
+    async def _sync_trusted_cas(self, topology: Topology) -> None:
         """Trusts the CAs that the control group lists.
 
         Once that list is fresh, drops all other CAs except the issuer of this node's certificate.
@@ -188,9 +188,10 @@ class CertificateWorker:
         )
 
     def _find_backdate(self) -> datetime | None:
-        """Returns the start time for the successor of a recovered certificate, or else None.
+        """Returns the time to backdate the next certificate to, or None for no backdating.
 
-        The successor is backdated to the same start, because the peers' clocks may not be set yet.
+        If `dwd recover-identity` issued the current certificate, the next one gets the same start time. The peers'
+        clocks may not be set yet.
         """
         return self._recovered_since(self._own.identity.credential)
 

@@ -73,7 +73,10 @@ class AnnounceWorker:
         devices: Callable[[], tuple[LocalDevice, ...]],
         believe: Callable[[DeviceId], None],
     ) -> None:
-        """`believe` is called for a suspect device once the control group has been told about it."""
+        """Creates the worker.
+
+        `believe` is called with a device once the control group has been told that the device may be missing fragments.
+        """
         self._node = node
         self._meta = meta
         self._clock = clock
@@ -119,7 +122,7 @@ class AnnounceWorker:
             )
             await self._meta.control(command, deadline=deadline)
         if row is not None and row.state not in FINAL_STATES:
-            await self._report(device, row, deadline)
+            await self._report_health(device, row, deadline)
         if device.suspect and not device.failed:
             self._believe(device.device)
 
@@ -134,7 +137,7 @@ class AnnounceWorker:
                 gone = SetDeviceState(device=row.device, state=DeviceState.FAILED, reason=NOT_CONFIGURED)
                 await self._meta.control(gone, deadline=deadline)
 
-    async def _report(self, device: LocalDevice, row: DeviceRow, deadline: float) -> None:
+    async def _report_health(self, device: LocalDevice, row: DeviceRow, deadline: float) -> None:
         """Reports the device's health to the control group. It does not decide whether the device is draining."""
         known = DeviceState.ACTIVE if row.state is DeviceState.DRAINING else row.state
         if device.suspect and not device.failed and known is device.state:

@@ -25,7 +25,10 @@ NEWER = "use this operator's most recent directory, or get a new certificate"
 
 
 class Membership:
-    """Implements `dwd.net.rpc` Directory and Admission. `update` gives it the newest view of control."""
+    """Resolves node addresses and authorizes callers, as the Directory and Admission of `dwd.net.rpc`.
+
+    Call `update` whenever the control state changes.
+    """
 
     def __init__(self, own: NodeId, peers: Mapping[NodeId, str], hints: Hints | None = None) -> None:
         self._own = own
@@ -36,7 +39,7 @@ class Membership:
         self._members: frozenset[NodeId] | None = None
         self._removed: frozenset[NodeId] = frozenset()
         self._operators: Mapping[str, OperatorRow] | None = None
-        self._require_fresh: Callable[[], None] = _no_copy_yet
+        self._require_fresh: Callable[[], None] = _skip_freshness_check
 
     def update(self, topology: Topology) -> frozenset[NodeId]:
         """Adopts the topology's members and addresses. Returns the nodes that are no longer members."""
@@ -146,5 +149,5 @@ class Membership:
             self._require_fresh()
 
 
-def _no_copy_yet() -> None:
+def _skip_freshness_check() -> None:
     """Allows everything, since nothing is served before this node has opened its metadata."""

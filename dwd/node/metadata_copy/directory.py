@@ -1,4 +1,7 @@
-"""Writes the files of one device's copy. It runs in the device's process, if there is one, and has no keys."""
+"""Writes the files of the metadata copy on one device.
+
+This code runs in the device's process, if there is one, and has no encryption keys.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +44,7 @@ class Sweep:
 
 
 Request = Action | Append | Sweep | Manifest
-"""A manifest is a request to commit it."""
+"""A request to a `CopyDirectory`. Sending a `Manifest` commits that manifest."""
 
 
 @frozen
@@ -84,7 +87,7 @@ class CopyDirectory:
             case Manifest():
                 self._commit(request)
             case Sweep():
-                self._sweep(request.keep)
+                self._remove_unused_segments(request.keep)
             case Action.CLEAR:
                 self._clear()
             case _:
@@ -101,13 +104,13 @@ class CopyDirectory:
         if manifest is None:
             self._clear()
         else:
-            self._sweep({segment.number for segment in manifest.segments})
+            self._remove_unused_segments({segment.number for segment in manifest.segments})
         return manifest
 
     def _append(self, segment: Segment, records: Sequence[Record]) -> int:
         """Appends one batch durably. After a failure, nothing may be appended to this segment again."""
         frames = [Frame(kind=RECORD_KIND, group=group, replica=0, pieces=(box,)) for group, box in records]
-        self._prepare()
+        self._ensure_directory()
         self._require_space(sum(len(frame.pieces[0]) for frame in frames))
         tail = Tail(segment=segment.number, offset=segment.size, sequence=segment.batches + 1)
         policy = _Policy(self._path)
@@ -116,31 +119,31 @@ class CopyDirectory:
             return appender.tail.offset
 
     def _commit(self, manifest: Manifest) -> None:
-        self._prepare()
+        self._ensure_directory()
         self._require_segments(manifest)
         write_manifest(self._files, self._device, manifest)
 
-    def _sweep(self, keep: Collection[int]) -> None:
+    def _remove_unused_segments(self, keep: Collection[int]) -> None:
         """Removes the segments that are not in `keep`, once the manifest that omits them is durable."""
         names = self._files.list(self._path) if self._files.exists(self._path) else []
         if unused := [name for name in names if name.isdecimal() and int(name) not in keep]:
-            self._prepare()
+            self._ensure_directory()
             self._files.sync_directory(self._path)
         for name in unused:
             self._files.remove(self._path / name)
 
     def _clear(self) -> None:
         if self._files.exists(self._path / MANIFEST):
-            self._prepare()
+            self._ensure_directory()
             self._files.remove(self._path / MANIFEST)
-        self._sweep(())
+        self._remove_unused_segments(())
 
     def _require_space(self, size: int) -> None:
         available, total = self._files.free_bytes(self._device)
         if available - size < total * self._reserve_share:
             raise NoSpace("metadata_copy.no_space", "the device is full")
 
-    def _prepare(self) -> None:
+    def _ensure_directory(self) -> None:
         """Creates the directory, after checking that the disk was not unmounted or swapped."""
         if read_marker(self._files, self._device, self._cluster).device != self._device_id:
             raise StorageFailed("metadata_copy.other_device", f"{self._device} now contains another device")

@@ -30,7 +30,7 @@ _CRC_BYTES = 4
 
 @frozen
 class Segment:
-    """A file of the copy. Only its first `batches`, which end at byte `size`, count."""
+    """One file of the metadata copy. Only the first `batches` batches are valid, and they end at byte `size`."""
 
     number: int
     journal: bytes
@@ -85,7 +85,7 @@ class Manifest:
     key_id: str
     unix_ms: int
     control_position: tuple[int, int]
-    """The control group's term and index, which order copies whatever the clock did."""
+    """The control group's term and log index. They order copies by age, even if the clock has jumped."""
     nodes: tuple[NodeId, ...]
     devices: tuple[DeviceId, ...]
     """The devices that may hold a newer copy."""
@@ -108,7 +108,10 @@ def write_manifest(files: Files, device: Path, manifest: Manifest) -> None:
 
 
 def read_manifest(files: Files, device: Path) -> Manifest | None:
-    """Returns None if the device has no copy. Raises Corrupt, VersionRefused, StorageFailed."""
+    """Reads the manifest of the device's metadata copy, or returns None if the device has no copy.
+
+    Raises Corrupt, VersionRefused or StorageFailed.
+    """
     path = device / DIRECTORY / MANIFEST
     if not files.exists(path):
         return None

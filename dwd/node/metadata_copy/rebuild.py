@@ -26,7 +26,10 @@ from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 
 TERMS_SKIPPED = 10_000
-"""Makes the restored node's copies newer than any on a device that was absent during the restore."""
+"""How far a restore advances the Raft term.
+
+The jump makes the restored node's copies rank as newer than any copy on a device that was absent during the restore.
+"""
 GROUPS_AT_ONCE = 64
 CHECKPOINT_ENTRIES = 10_000
 
@@ -51,7 +54,7 @@ class Rebuilder:
         asyncio.run(self._write_log(writes, rng))
 
     def _restore_groups(self, databases: Databases, copies: Sequence[GroupCopy]) -> list[LogWrite]:
-        """Brings the groups to their positions in one pass over the log, and returns their Raft states."""
+        """Restores the groups to the manifest's log indexes, in one pass over the log. Returns their Raft states."""
         for copy in copies:
             self._create_database(databases, copy)
         with ExitStack() as stack:

@@ -45,7 +45,10 @@ from dwd.runtime.system_errors import translate_os_error
 
 ACTION = "node:RestoreMetadata"
 OUTDATED_SECONDS = 3600.0
-"""A copy this far behind the devices needs --force: a backup may be newer, and the node deletes unknown fragments."""
+"""Restoring a copy that is this much older than the devices' last write requires --force.
+
+A backup may be newer, and the restored node deletes fragments that its metadata does not list.
+"""
 _KEY_HINT = f"pass --key with your copy of this node's identity_dir/{identities.SEALING_FILE}"
 
 
@@ -63,7 +66,7 @@ class Restored:
 def restore_metadata(
     settings: Settings, key_file: Path | None, *, files: Files, clock: Clock, rng: Rng, force: bool = False
 ) -> Restored:
-    """Restores what is missing. Started as root, the process continues as the owner of the copy.
+    """Restores data_dir and identity_dir if they are missing. If run as root, switches to the user who owns the copy.
 
     Raises Conflict (nothing is missing, or the daemon runs), NotFound (no copy), InvalidArgument (wrong key),
     SafetyRefused (a newer copy may exist), Corrupt, VersionRefused, StorageFailed.
@@ -158,7 +161,10 @@ def _list_staleness_risks(settings: Settings, files: Files, manifest: Manifest) 
 
 
 def _find_later_writes(settings: Settings, used: Path, tolerated_seconds: float) -> list[str]:
-    """Detects a node that went on without updating the copy, for example under an earlier release."""
+    """Returns a warning if the devices were written more than `tolerated_seconds` after the copy.
+
+    This happens if the node kept running without updating the copy, for example under an earlier release.
+    """
 
     def measure_lead(device: Path) -> float:
         written = max((volume.stat().st_mtime for volume in (device / "volumes").iterdir()), default=0.0)
@@ -198,7 +204,10 @@ def _rebuild_data(
     *,
     force: bool,
 ) -> Path:
-    """Tries the copies in order, and returns the device of the first intact one. Adds the others to `warnings`."""
+    """Rebuilds data_dir from the first intact copy, and returns that copy's device.
+
+    Adds a message to `warnings` for each corrupt copy that was skipped.
+    """
     newest = next(iter(copies.values()))
     for device, manifest in copies.items():
         if abs(newest.unix_ms - manifest.unix_ms) > LOSS_SECONDS_MAX * 1000 and not force:

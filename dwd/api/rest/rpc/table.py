@@ -45,7 +45,7 @@ from dwd.runtime.turns import run_in_steps
 _WORDS = re.compile(r"[A-Z][a-z]*")
 ITEMS_A_PIECE = 50
 BODY_BYTES_MAX = DOCUMENT_BYTES_MAX * 4 // 3 + 64 * KIB
-"""The largest request carries a base64 document to be checked against a bucket's rules."""
+"""Sized for the largest request, which carries a base64 document to be checked against a bucket's rules."""
 _BOOLEANS = {"true": True, "false": False}
 
 
@@ -98,13 +98,13 @@ def encode_json_message(message: Message) -> Work[bytes]:
 
 def read_body(message: Message, found: dict[str, Json]) -> None:
     """Fills the message from the JSON body. Raises InvalidArgument rest.bad_body."""
-    _fill(message, found, "rest.bad_body", "the body")
+    _parse_into_message(message, found, "rest.bad_body", "the body")
 
 
 def read_query(message: Message, pairs: Iterable[tuple[str, str]]) -> None:
     """Fills the message from the query parameters. Raises InvalidArgument rest.bad_query."""
     document: dict[str, Any] = {}
-    fields = dict(_flatten(message.DESCRIPTOR.fields))
+    fields = dict(_flatten_fields(message.DESCRIPTOR.fields))
     for name, text in pairs:
         field, parent = fields[name], document
         for part in name.split(".")[:-1]:
@@ -114,7 +114,7 @@ def read_query(message: Message, pairs: Iterable[tuple[str, str]]) -> None:
             parent.setdefault(field.name, []).append(value)
         else:
             parent[field.name] = value
-    _fill(message, document, "rest.bad_query", "the query")
+    _parse_into_message(message, document, "rest.bad_query", "the query")
 
 
 def read_path(message: Message, variables: Mapping[str, str]) -> None:
@@ -130,20 +130,20 @@ def read_path(message: Message, variables: Mapping[str, str]) -> None:
                 f"{name} differs between the path and the body",
                 hint="omit fields from the body that are already in the path",
             )
-    _fill(message, dict(variables), "rest.bad_path", "the path")
+    _parse_into_message(message, dict(variables), "rest.bad_path", "the path")
 
 
-def _flatten(fields: Iterable[Any], prefix: str = "") -> Iterator[tuple[str, FieldDescriptor]]:
+def _flatten_fields(fields: Iterable[Any], prefix: str = "") -> Iterator[tuple[str, FieldDescriptor]]:
     """Yields query parameters by name. The fields of a nested message get dotted names, such as `filter.bucket`."""
     for field in fields:
         if field.message_type is None or field.is_repeated:
             yield prefix + field.name, field
         else:
-            yield from _flatten(field.message_type.fields, f"{prefix}{field.name}.")
+            yield from _flatten_fields(field.message_type.fields, f"{prefix}{field.name}.")
 
 
 def _get_http_rule(method: MethodDescriptor) -> Any:
-    """Returns the method's HTTP annotation. It has no pattern if only nodes and dwctl call the method."""
+    """Returns the method's HTTP annotation. Methods that only nodes and dwctl call have no URL pattern in it."""
     return method.GetOptions().Extensions[annotations_pb2.http]
 
 
@@ -155,7 +155,7 @@ def _build_operation(method: MethodDescriptor, shared: Mapping[str, Schema]) -> 
     rest = [field for field in request.fields if field.name not in template.variables]
     placed = [(Location.PATH, name, request.fields_by_name[name]) for name in template.variables]
     if not rule.body:
-        placed += [(Location.QUERY, name, field) for name, field in _flatten(rest)]
+        placed += [(Location.QUERY, name, field) for name, field in _flatten_fields(rest)]
     document = Content(schema=reference(answer))
     streamed = Content(media_type=JSON_LINES, schema=TEXT)
     body = Content(schema=reference(request), example=EXAMPLES.get(method.name), required=False)
@@ -255,7 +255,7 @@ def _dump_json(value: Any) -> str:
     return json.dumps(value, ensure_ascii=False, separators=(",", ":"))
 
 
-def _fill(message: Message, document: dict[str, Any], code: str, what: str) -> None:
+def _parse_into_message(message: Message, document: dict[str, Any], code: str, what: str) -> None:
     try:
         json_format.ParseDict(document, message)
     except (json_format.Error, ValueError) as error:

@@ -94,8 +94,10 @@ def plan_departure(facts: Facts, node: NodeRow, *, dead: bool = False, successor
 
 
 def layout_without(facts: Facts, node: NodeId, successor: NodeRow | None = None) -> Layout | None:
-    """Returns the layout of the remaining devices, or None if there are none. A successor's devices that are in no
-    layout yet replace the departing ones, so that nothing else moves.
+    """Plans the layout of the devices that remain without `node`. Returns None if none remain.
+
+    Devices of the successor that are not yet in the layout take the places of the departing devices, so that no other
+    data moves.
     """
     staying = [
         device for device in layout_devices([view for view in facts.devices if view.node != node]) if device.weight > 0
@@ -209,7 +211,7 @@ def _list_warnings(
             yield from risk.describe_stall_risks(survival.profile.name, survival.during, survival.at_worst)
     if successor is not None and successor.domain != node.domain:
         yield (
-            f"{successor.name} is in {_locate(successor)}, {node.name} in {_locate(node)}: data will be spread "
+            f"{successor.name} is in {_domain(successor)}, {node.name} in {_domain(node)}: data will be spread "
             "over different failure domains"
         )
     unknown = sum(
@@ -219,7 +221,7 @@ def _list_warnings(
         yield f"{unknown} devices did not report their free space"
 
 
-def _locate(row: NodeRow) -> str:
+def _domain(row: NodeRow) -> str:
     zone = f"zone {row.domain.zone}" if row.domain.zone else "no zone"
     return f"{zone}, rack {row.domain.rack}" if row.domain.rack else zone
 
@@ -228,8 +230,10 @@ def _locate(row: NodeRow) -> str:
 
 
 def _estimate_arrivals(facts: Facts, movement: Movement, node: NodeId) -> tuple[Arrival, ...]:
-    """Estimates what each remaining device receives. The layouts give the shares, assuming evenly spread blocks. They
-    are scaled to what the rows place on the node, so they add up to the amount reported as moving.
+    """Estimates how many bytes each remaining device receives.
+
+    The old and new layouts give each device's share, assuming evenly spread blocks. The shares are scaled to the bytes
+    that the metadata places on the departing node, so they add up to the amount reported as moving.
     """
     if any(load.converted for load in facts.loads):
         return tuple(_estimate_growth(facts, movement))
@@ -246,7 +250,7 @@ def _estimate_arrivals(facts: Facts, movement: Movement, node: NodeId) -> tuple[
 
 
 def _estimate_growth(facts: Facts, movement: Movement) -> Iterator[Arrival]:
-    """Yields how much more each device stores in the end. A conversion replaces all fragments of a block."""
+    """Yields the net growth of each device. Converting a block to another profile replaces all its fragments."""
     for moved in movement.devices:
         space = facts.spaces.get(moved.device)
         if space is not None and (growth := movement.bytes_after.get(moved.device, 0) - space.used) > 0:
@@ -266,9 +270,9 @@ def _describe_plan(
     devices = len([view for view in facts.devices_of(node.node) if view.health is not DeviceHealth.LOST])
     verb = "will be marked as lost" if dead else "will be drained"
     groups = counted(len(changes), "group", commas=True)
-    yield f"{node.name} ({_locate(node)}) {verb}: {counted(devices, 'device', commas=True)}, member of {groups}"
+    yield f"{node.name} ({_domain(node)}) {verb}: {counted(devices, 'device', commas=True)}, member of {groups}"
     if successor is not None:
-        yield f"{successor.name} ({_locate(successor)}) replaces it"
+        yield f"{successor.name} ({_domain(successor)}) replaces it"
     voting = [change for change in changes if change.votes]
     for change in voting[:LISTED_MAX]:
         new_voters = ", ".join(facts.name_of(voter) for voter in change.takes_over)

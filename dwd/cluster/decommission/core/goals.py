@@ -1,4 +1,4 @@
-"""Finds the survival goals that the departure of a node, or another layout, would break."""
+"""Finds the survival goals that a node's departure or a layout change would break."""
 
 from __future__ import annotations
 

@@ -38,7 +38,7 @@ def group_changes(facts: Facts, node: NodeId) -> tuple[GroupChange, ...]:
     present = _with_standing(facts.topology, node, NodeStanding.ACTIVE)
     drained = _with_standing(facts.topology, node, NodeStanding.DRAINING)
     return tuple(
-        _change(facts, present, drained, group, node)
+        _predict_change(facts, present, drained, group, node)
         for group in facts.groups
         if group.configuration.find_on_node(node) is not None
     )
@@ -49,8 +49,12 @@ def _with_standing(topology: Topology, node: NodeId, standing: NodeStanding) -> 
     return replace(topology, nodes=rows)
 
 
-def _change(facts: Facts, present: Topology, drained: Topology, group: GroupFacts, node: NodeId) -> GroupChange:
-    """Predicts one group's change. As votes may be moving, the baseline is the safer of current and target voters."""
+def _predict_change(facts: Facts, present: Topology, drained: Topology, group: GroupFacts, node: NodeId) -> GroupChange:
+    """Predicts how draining `node` changes one group.
+
+    A membership change may already be in progress. The tolerance before the drain is therefore the higher of the
+    current voters' and the target voters'.
+    """
     before = group.voters
     ideal = frozenset(compute_target_members(present, group.group, group.configuration).voting)
     after = frozenset(compute_target_members(drained, group.group, group.configuration).voting)

@@ -41,7 +41,7 @@ class GrpcFleet:
         return () if reply.health == "healthy" else tuple(reply.reasons)
 
     async def spaces(self) -> Mapping[DeviceId, Space]:
-        async def ask(node: NodeId) -> admin_pb2.NodeStatusReply:
+        async def fetch_status(node: NodeId) -> admin_pb2.NodeStatusReply:
             stub = admin_pb2_grpc.AdminStub(self._channels.to(node))
             return await call(stub.NodeStatus, admin_pb2.NodeStatusRequest(), seconds=NODE_SECONDS, mutation=False)
 
@@ -50,7 +50,7 @@ class GrpcFleet:
             DeviceId(parse_hex_id(device.id)): Space(
                 free=device.free_bytes, total=device.total_bytes, used=device.used_bytes
             )
-            for reply in (await fan_out(nodes, ask, at_once=ASKED_AT_ONCE)).values()
+            for reply in (await fan_out(nodes, fetch_status, at_once=ASKED_AT_ONCE)).values()
             for device in reply.devices
             if device.total_bytes
         }

@@ -33,9 +33,10 @@ from dwd.meta.core.control.lookup import node_name
 
 @frozen
 class Preflight:
-    """The result of the safety checks. `proofs` are stable between calls, and `estimates` change with traffic.
+    """The result of the safety checks before a failover.
 
-    Force overrides `refusals`, and never `blockers`.
+    `proofs` describe what keeps working, and are stable between calls. `estimates` change with traffic. `--force`
+    overrides `refusals`, but never `blockers`.
     """
 
     proofs: tuple[str, ...]
@@ -80,15 +81,15 @@ def _list_blockers(analysis: LossAnalysis, cost: Cost, going: Collection[NodeId]
     if cost.stopped:
         before = set(absences(snapshot.topology, AbsenceKind.FAILOVER)).difference(going)
         names = first_few(sorted(node_name(snapshot.topology, node) for node in before))
-        yield f"{_name_groups(cost.stopped)} would have no quorum" + (
+        yield f"{_format_groups(cost.stopped)} would have no quorum" + (
             f" (already failed over: {names})" if before else ""
         )
     eligible = eligible_nodes(snapshot.topology).difference(going)
     led = (group for group in snapshot.groups if group.leader in going and group.group not in cost.stopped)
     if no_successor := [group.group for group in led if not successors(group, eligible)]:
-        yield f"no other voter could lead {_name_groups(no_successor)}"
+        yield f"no other voter could lead {_format_groups(no_successor)}"
     if changing := [group.group for group in snapshot.groups if group.configuration.is_joint]:
-        yield f"a voter change is in progress in {_name_groups(changing)}"
+        yield f"a voter change is in progress in {_format_groups(changing)}"
     if cost.unreadable:
         yield (
             f"blocks with profile {', '.join(cost.unreadable)} would be unreadable: "
@@ -99,7 +100,10 @@ def _list_blockers(analysis: LossAnalysis, cost: Cost, going: Collection[NodeId]
 def _predict_writes(
     snapshot: SurvivalSnapshot, policies: Mapping[Policy, str], domains: Domains
 ) -> Iterator[tuple[str, bool]]:
-    """Yields how each policy would be written on the domains that have space, and whether it could be at all."""
+    """Yields, for each bucket policy, a description of how new data would be stored, and whether writes would work.
+
+    `domains` are the remaining failure domains that have free space.
+    """
     if snapshot.layout is None:
         return
     for policy, bucket in sorted(policies.items(), key=lambda item: item[1]):
@@ -139,5 +143,5 @@ def _list_estimates(cost: Cost, serving: int, left: int, room: int) -> Iterator[
         )
 
 
-def _name_groups(groups: Collection[GroupId]) -> str:
+def _format_groups(groups: Collection[GroupId]) -> str:
     return format_group_names([group_name(group) for group in groups])

@@ -35,9 +35,9 @@ SHARDS_A_NODE_MAX = 64
 REST_WINDOWS = 10
 """The cooldown of a shard after a job for it was started or refused, so that a failed job is not retried at once."""
 LOOK_AGAIN_WINDOWS = 3
-"""The cooldown of a shard that no split would help, which gives other shards a turn.
+"""The cooldown, in windows, of a shard that no split would help. It gives other shards a turn.
 
-It also applies after a job, while the load of that job fades.
+The same cooldown follows a job, while the load that the job caused fades from the averages.
 """
 _OWN_HOLDS = frozenset({Hold.SINGLE_KEY, Hold.MOVING_LOAD, Hold.NO_KEYS})
 
@@ -55,11 +55,15 @@ class Situation:
     concerned: Collection[GroupId] = ()
     """The shards that live jobs work on. The jobs cause part of their load."""
     backup: str = ""
-    """The job of a backup that is making progress. A split sets it back to its last checkpoint."""
+    """The name of a running backup job, if any. A split would send the backup back to its last checkpoint."""
 
 
 class ShardBalancer:
-    """In each window, call `observe`, then `list_split_candidates`, then `decide` with those keys."""
+    """Decides which shard to split, merge or move.
+
+    In each measurement window, call `observe`, then `list_split_candidates`. Then pass the candidates' key samples to
+    `decide`.
+    """
 
     def __init__(self, seasons: Mapping[GroupId, Seasons] | None = None) -> None:
         """Starts from `seasons`, the seasonal load patterns that an earlier control leader learned."""

@@ -22,7 +22,10 @@ class Spending:
 
 @frozen
 class ChangeBudget:
-    """The recent automatic changes. `changed_unix_ms` is the time of the last one that started a minimum gap."""
+    """The recent automatic shard changes.
+
+    `changed_unix_ms` is the time of the last change after which the minimum gap between changes must pass.
+    """
 
     changed_unix_ms: int = 0
     hours: tuple[Spending, ...] = ()

@@ -23,7 +23,11 @@ class Mode(StrEnum):
 
 @frozen
 class Criteria:
-    """`split_at` and `merge_below` are multiples of the thresholds. The wide band between them is the hysteresis."""
+    """The conditions under which a mode splits and merges shards.
+
+    `split_at` and `merge_below` are multiples of the configured thresholds. The wide band between the two provides
+    hysteresis.
+    """
 
     split_at: float
     hot_windows: int

@@ -37,7 +37,11 @@ class Hold(StrEnum):
 
 @frozen
 class Decision:
-    """A proposed action that moves about `keys` keys. It runs as a job with `arguments`, unless it is `held`."""
+    """A proposed action that moves about `keys` keys.
+
+    The action runs as a job with `arguments`, unless `held` gives a reason to defer it. `seen` describes the
+    measurements behind it.
+    """
 
     shard: GroupId
     action: Action

@@ -35,7 +35,10 @@ SEASONAL_RISE_MIN = 1.1
 
 @frozen
 class Seasons:
-    """The daily and weekly load patterns, as logarithms. They have a fixed size, and outlast a control leader."""
+    """A shard's daily and weekly load patterns, as logarithms.
+
+    The patterns have a fixed size, and are saved so that they survive a change of control leader.
+    """
 
     base: float | None = None
     """The base level, or None until the shard has been observed for one 15-minute slot."""
@@ -109,7 +112,7 @@ class Forecaster:
 
     def observe(self, load: float, unix_ms: int) -> None:
         if len(self._forecasts) == HORIZON:
-            self._check(Check(unix_ms=unix_ms, forecast=self._forecasts[0], actual=load))
+            self._record_forecast_error(Check(unix_ms=unix_ms, forecast=self._forecasts[0], actual=load))
         self._learn_season(load, unix_ms)
         if self._forecasts:
             level = LEVEL_GAIN * load + (1 - LEVEL_GAIN) * (self._level + self._trend)
@@ -146,7 +149,7 @@ class Forecaster:
         slot = self._unix_ms // SLOT_MS
         return max(self.seasons.predict_load(slot + later) or 0.0 for later in range(SLOTS_A_DAY))
 
-    def _check(self, check: Check) -> None:
+    def _record_forecast_error(self, check: Check) -> None:
         decay = 1 - 1 / CHECKS_KEPT
         self._error_sum = self._error_sum * decay + abs(check.forecast - check.actual)
         self._actual_sum = self._actual_sum * decay + max(check.actual, 1.0)

@@ -70,7 +70,7 @@ class Median:
 
 
 def key_load(recent: LoadSketch, recent_seconds: float, earlier: LoadSketch, earlier_seconds: float) -> KeyLoad:
-    """Turns counts into rates, so that replicas whose windows differ can be added up."""
+    """Converts per-key counts to rates, so that the loads of replicas with different window lengths can be summed."""
     hot = [
         HotKey(key=key.encode(), operations=count / recent_seconds, error=error / recent_seconds)
         for key, (count, error) in recent.hot.items()
@@ -126,7 +126,7 @@ def find_load_median(load: KeyLoad, start: bytes, end: bytes, *, trickle: float)
     spread = Spread.SHARED
     if share >= SINGLE_KEY_SHARE or not key:
         spread = Spread.SINGLE_KEY
-    elif len(earlier) >= SAMPLES_MIN and not _divides(_find_median(earlier)[0], sample):
+    elif len(earlier) >= SAMPLES_MIN and not _splits_load(_find_median(earlier)[0], sample):
         spread = Spread.MOVING
     return Median(spread=spread, key=key, left_share=left, hottest=hottest.key, hottest_share=share)
 
@@ -154,6 +154,6 @@ def _find_median(sample: Sample) -> tuple[bytes, float]:
     return best
 
 
-def _divides(key: bytes, sample: Sample) -> bool:
+def _splits_load(key: bytes, sample: Sample) -> bool:
     left = sum(weight for drawn, weight in sample if drawn < key) / sum(weight for _, weight in sample)
     return SIDE_SHARE_MIN <= left <= 1 - SIDE_SHARE_MIN

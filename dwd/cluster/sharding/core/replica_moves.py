@@ -25,10 +25,10 @@ from dwd.meta.core.membership import compute_target_members, pin_of
 GAP = 2
 """The minimum difference in replica counts that causes a move. At 1, a replica would move back and forth."""
 RELIEF = 0.8
-"""After a move for load, the target's load is at most this share of the source's current load."""
+"""A move that relieves a busy node must leave the target with at most this share of the source's current load."""
 NODES_A_ZONE = 8
 TRIES_MAX = 32
-"""These two bound the search in a large cluster."""
+"""NODES_A_ZONE and TRIES_MAX limit the nodes and moves that are examined in a large cluster."""
 
 
 @frozen
@@ -95,7 +95,7 @@ def _compute_replica_load(shard: ShardFacts) -> float:
 
 
 def _count_neighbors(domain: Domain, others: Sequence[Domain]) -> tuple[int, int]:
-    """Returns how many of the others share its zone, and how many its rack."""
+    """Returns how many of `others` are in the same zone as `domain`, and how many are in the same rack."""
     return sum(other.zone == domain.zone for other in others), others.count(domain)
 
 
@@ -163,7 +163,10 @@ class _Nodes:
         return sorted(fit, key=lambda held: (abs(held[0] - half), held[1].objects, held[1].group))
 
     def _list_movable(self, source: NodeId, zone: str) -> list[tuple[float, ShardFacts]]:
-        """Returns the replicas of a node that could go to a zone. Most cannot, and many targets lie in each zone."""
+        """Returns the replicas on `source` that could move to `zone`.
+
+        The result is cached, because it rules out most replicas and applies to every target in the zone.
+        """
         if (source, zone) not in self._fit:
             own, fit = self._domains[source].zone, []
             for held in self._held[source]:

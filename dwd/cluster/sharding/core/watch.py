@@ -1,4 +1,4 @@
-"""What the control leader remembers of one shard from window to window."""
+"""The load history that the control leader keeps for one shard across measurement windows."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ from dwd.cluster.sharding.core.forecast import Forecaster, Seasons
 from dwd.cluster.sharding.core.rules import Rules
 
 COOLED = 0.8
-"""A streak above a limit ends only below this share of it, so that a load that wavers around the limit still counts."""
+"""A streak of windows above a limit ends only when the load falls below this share of the limit.
+
+A load that hovers around the limit therefore does not reset the streak.
+"""
 
 
 class Watch:

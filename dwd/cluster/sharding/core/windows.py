@@ -44,7 +44,10 @@ class Windows:
         self._began, self._running = now, Traffic()
 
     def load(self, now: float, length: float, *, with_writes: bool) -> Load:
-        """Returns the smoothed load. Every replica applies every write, so only one should pass `with_writes`."""
+        """Returns the smoothed load.
+
+        Every replica applies every write, so only one replica of a shard should pass `with_writes`.
+        """
         *sums, seconds = self._compute_sums(now, length)
         reads, reading, writes, log_bytes, writing = (figure / max(seconds, SECONDS_MIN) for figure in sums)
         if not with_writes:

@@ -63,7 +63,10 @@ class LossAnalysis:
         works = {DeviceHealth.UP, DeviceHealth.DOWN} if mended else {DeviceHealth.UP}
         heard = (view for view in picture.devices if mended or view.device in picture.spaces)
         self.devices = [view for view in heard if view.health in works and view.node not in without]
-        """The readable devices. Silent ones do not count, since the control group notes a failure late or never."""
+        """The readable devices.
+
+        Devices that did not respond are excluded, because the control group may learn of their failure late or never.
+        """
         self.nodes = {
             n for n, row in self._rows.items() if (mended or row.liveness is Liveness.UP) and n not in without
         }

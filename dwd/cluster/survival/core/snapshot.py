@@ -57,7 +57,10 @@ class SurvivalSnapshot:
     now_ms: int
 
     def list_layouts(self, scheme: Profile) -> tuple[Layout, ...]:
-        """Returns the layouts in use that blocks of the scheme can have. After growth, older ones may be too small."""
+        """Returns the layouts in use that can hold blocks of this scheme.
+
+        Layouts from before the cluster grew may have too few devices for the scheme.
+        """
         return tuple(layout for layout in self.in_use if len(layout.devices) >= scheme.fragments) or self.in_use
 
 

@@ -92,7 +92,7 @@ class _TreeBuilder:
         return [self._node(row) for row in sorted(rows, key=lambda row: natural_sort_key(row.name))]
 
     def _node(self, row: NodeRow) -> Branch:
-        devices = [self._device(device, row) for device in self._devices.get(row.node, ())]
+        devices = [self._build_device(device, row) for device in self._devices.get(row.node, ())]
         healths = {device.health for device in devices}
         alive = UP if healths <= {UP} else UNREACHABLE if healths == {UNREACHABLE} else DEGRADED
         return Branch(
@@ -106,7 +106,7 @@ class _TreeBuilder:
             children=tuple(devices),
         )
 
-    def _device(self, row: DeviceRow, node: NodeRow) -> Branch:
+    def _build_device(self, row: DeviceRow, node: NodeRow) -> Branch:
         space = self._snapshot.spaces.get(row.device)
         down = node.liveness is Liveness.DOWN or row.state is DeviceState.FAILED
         alive = UNREACHABLE if space is None else DEGRADED if row.state is DeviceState.READ_ONLY else UP

@@ -15,7 +15,11 @@ from dwd.node.processes.calls import Handlers, IpcCall, Verb
 from dwd.runtime.tasks import Tasks
 
 OPEN_MAX = 100_000
-"""No worker has this many active requests. Beyond it, the oldest is assumed to have lost its final call."""
+"""The most open requests per worker.
+
+No worker has this many in progress. Beyond the limit, the oldest request is assumed to have lost its RELEASE call, and
+is aborted.
+"""
 
 
 class CheckedRequests:

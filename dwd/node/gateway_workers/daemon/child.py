@@ -45,7 +45,11 @@ class Child(ChildProcess):
             self._backlog.register(descriptor, select.POLLIN)
 
     def is_resting(self) -> bool:
-        """Returns whether the worker is idle. A pending connection ends that, since a hung worker cannot call WAKE."""
+        """Returns whether the worker is idle.
+
+        A worker with a connection waiting to be accepted is not idle. The daemon checks this itself, because a hung
+        worker cannot call WAKE.
+        """
         return (
             self._is_idle and not (self._is_woken or self._backlog.poll(0)) and self._handler.news() == self._sent_state
         )
@@ -55,7 +59,10 @@ class Child(ChildProcess):
         return b""
 
     async def ask_pins(self, query: PinQuery) -> PinAnswer:
-        """Raises DwError if the worker does not respond. One that has not started, or has exited, has no pins."""
+        """Asks the worker which blocks its downloads still need.
+
+        A worker that has not started, or has exited, needs none. Raises DwError if the worker does not respond.
+        """
         if self._sent_state is None or self.line.over.done():
             return PinAnswer()
         deadline = self._clock.monotonic() + ASK_SECONDS

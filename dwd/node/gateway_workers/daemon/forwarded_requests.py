@@ -43,9 +43,9 @@ class ForwardedRequests:
             Verb.KEEP_RATE: self._check_rate,
             Verb.PASS_ON: self._begin,
             Verb.NEXT: self._next,
-            Verb.FEED: self._feed,
-            Verb.BREAK_BODY: self._break_body,
-            Verb.DROP: self._drop,
+            Verb.FEED: self._receive_body_piece,
+            Verb.BREAK_BODY: self._receive_body_error,
+            Verb.DROP: self._cancel_request,
         }
 
     async def _check_rate(self, call: IpcCall) -> bytes:
@@ -65,15 +65,15 @@ class ForwardedRequests:
             request.pace.adopt(call.payload)
         return await request.next_step()
 
-    async def _feed(self, call: IpcCall) -> bytes:
+    async def _receive_body_piece(self, call: IpcCall) -> bytes:
         self._get_request(call).fed.put_nowait(call.payload)
         return b""
 
-    async def _break_body(self, call: IpcCall) -> bytes:
+    async def _receive_body_error(self, call: IpcCall) -> bytes:
         self._get_request(call).fed.put_nowait(wire.decode(call.payload))
         return b""
 
-    async def _drop(self, call: IpcCall) -> bytes:
+    async def _cancel_request(self, call: IpcCall) -> bytes:
         if entry := self._open.get(call.subject):
             _ = entry[1].cancel()
         return b""

@@ -43,7 +43,7 @@ class WorkerPool:
         return [worker.status() for worker in self._workers]
 
     def why_not_started(self) -> str:
-        """Returns a reason until each worker has served or failed once."""
+        """Returns a not-ready message until every worker has served or failed once, and then an empty string."""
         starting = any(worker.state is GatewayWorkerState.STARTING and not worker.replaced for worker in self._workers)
         return "gateway workers are starting" if starting or not self._workers else ""
 
@@ -81,7 +81,7 @@ class WorkerPool:
                 worker = WorkerProcess(
                     number, start, limits, on_worker_change, clock=node_context.clock, tasks=heartbeats
                 )
-                self._workers[worker], worker.on_crash = own, self._note_crash
+                self._workers[worker], worker.on_crash = own, self._audit_crash
                 stack.callback(self._metadata.client.view.watch(worker.wake, frozenset({Part.TOPOLOGY})))
                 stack.callback(handler.watch_routes(worker.wake))
                 stack.callback(increments.register_gatherer(worker.collect_report))
@@ -97,18 +97,18 @@ class WorkerPool:
                         own.pop().close()
                 _ = await asyncio.wait(runs)
 
-    def _note_crash(self, number: int) -> None:
+    def _audit_crash(self, number: int) -> None:
         self._metadata.trail.note(worker_crash_note(self._context.clock.unix_ms(), number))
 
     def _open_counters(self, stack: AsyncExitStack) -> ChangeCounters:
         counters, databases = ChangeCounters(), self._metadata.databases
         stack.callback(counters.close)
 
-        def post(parts: frozenset[Part]) -> None:
+        def publish_changes(parts: frozenset[Part]) -> None:
             counters.increment(parts, databases.generation_number(CONTROL_GROUP))
 
-        databases.on_changed(post)
-        post(frozenset(Part))
+        databases.on_changed(publish_changes)
+        publish_changes(frozenset(Part))
         suspects = self._context.middleware.suspects
         suspects.on_change = lambda: counters.set_suspects_generation(suspects.generation)
         suspects.on_change()

@@ -31,7 +31,7 @@ class RoundServer:
         """For each shard with a round in progress, the workers that wait for the next round."""
 
     async def serve(self, worker: SocketCarrier) -> None:
-        """Takes the requests of one worker until it exits."""
+        """Serves one worker's ReadIndex requests until the worker exits."""
         try:
             while (request := await worker.read()) is not None:
                 for (group,) in ROUND_REQUEST.iter_unpack(request):
@@ -42,7 +42,7 @@ class RoundServer:
             worker.cut()
 
     async def _run_rounds(self, group: GroupId) -> None:
-        while workers := self._take_waiting(group):
+        while workers := self._pop_waiting(group):
             try:
                 result = await self._run_round(IpcCall(group, b"", self._clock.monotonic() + LOCAL_SECONDS))
                 answer = ROUND_HEAD.pack(group, False) + result
@@ -50,12 +50,12 @@ class RoundServer:
                 log_defect("read round", error)
                 refusal = error if isinstance(error, DwError) else DwError("gateway.failed", "internal error")
                 answer = ROUND_HEAD.pack(group, True) + wire.encode(refusal)
-                workers += self._take_waiting(group)  # they try another replica now, not after a second timeout
+                workers += self._pop_waiting(group)  # they try another replica now, not after a second timeout
             for worker in workers:
                 with suppress(Unavailable):  # the worker has exited
                     await worker.write(answer)
         del self._waiting[group]
 
-    def _take_waiting(self, group: GroupId) -> list[SocketCarrier]:
+    def _pop_waiting(self, group: GroupId) -> list[SocketCarrier]:
         workers, self._waiting[group] = self._waiting[group], []
         return workers

@@ -54,8 +54,8 @@ class WorkerRpcHandler:
         return {
             Verb.READ_ROUND: self.read_round,
             Verb.PROPOSE: self._propose,
-            Verb.ANSWER: self._answer,
-            Verb.CONFIRM: self._confirm,
+            Verb.ANSWER: self._run_query,
+            Verb.CONFIRM: self._confirm_freshness,
             **ForwardedRequests(self._server, tasks).handlers(),
             **CheckedRequests(self._middleware, tasks).handlers(),
         }
@@ -109,12 +109,15 @@ class WorkerRpcHandler:
         outcome, ambiguous = await self._meta.route(self._group(call), call.payload, deadline=call.deadline)
         return bytes([ambiguous]) + encode_outcome(outcome)
 
-    async def _answer(self, call: IpcCall) -> bytes:
+    async def _run_query(self, call: IpcCall) -> bytes:
         query = codec.decode_question(call.payload)
         return codec.encode_answer(await self._meta.read_group(self._group(call), query, deadline=call.deadline))
 
-    async def _confirm(self, _call: IpcCall) -> bytes:
-        """Also waits for the stale-disk check, because a worker starts serving after the first reply."""
+    async def _confirm_freshness(self, _call: IpcCall) -> bytes:
+        """Confirms that the local control state is fresh, and returns its age.
+
+        Also waits for the stale-disk check, because a worker starts serving after the first reply.
+        """
         await self._meta.freshness.ensure()
         await self._await_first_check()
         return AGE.pack(self._meta.freshness.age_seconds())

@@ -38,7 +38,8 @@ class Forwarder:
     def is_needed(self, head: RequestHead, operation: Operation) -> bool:
         """Returns whether the daemon must handle the request.
 
-        While any caller is suspect, all POST forms are forwarded. The signer is in the body, read too late to forward.
+        While any caller is suspect, all POST form uploads are forwarded. A form names its signer in the body, and a
+        request cannot be forwarded once its body has been read.
         """
         return (bool(self.suspected) and operation is Operation.POST_OBJECT) or not self._is_plain(head, operation)
 
@@ -53,7 +54,7 @@ class Forwarder:
     async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
         """Forwards the request to the daemon, and returns the daemon's reply."""
         with tracing.span("gateway.pass_on") as span:
-            answer = self._answer(Forwarded(target, headers, record, traced=span is not None), body)
+            answer = self._stream_reply(Forwarded(target, headers, record, traced=span is not None), body)
             reply, streams, spans = decode_head(b"".join(await anext(answer)), record)
             if span is not None:
                 span.attach_remote_spans(spans)
@@ -62,7 +63,7 @@ class Forwarder:
             return replace(reply, stream=answer)
         return replace(reply, body=b"".join([piece async for span in answer for piece in span]))
 
-    async def _answer(self, passed: Forwarded, body: BodySource) -> AsyncGenerator[list[Buffer], None]:
+    async def _stream_reply(self, passed: Forwarded, body: BodySource) -> AsyncGenerator[list[Buffer], None]:
         """Yields the head of the reply, and then its bytes."""
         number = next(self._numbers)
         feeding: asyncio.Task[None] | None = None
@@ -70,7 +71,7 @@ class Forwarder:
             step = await self._line.call(Verb.PASS_ON, number, passed.encode())
             while step[0] != Step.END:
                 if step[0] == Step.WANTS_BODY:  # in a task, for the daemon may answer before a slow client goes on
-                    feeding = self._tasks.spawn(self._feed(number, body), name="feed")
+                    feeding = self._tasks.spawn(self._send_body_piece(number, body), name="feed")
                 elif step[0] != Step.WORKING:
                     span: list[Buffer] = [memoryview(step)[1:]]
                     del step  # the writer empties the list before it waits for the client
@@ -83,7 +84,11 @@ class Forwarder:
                 _ = await asyncio.wait({feeding})
 
     async def _fetch_next_step(self, number: int, method: str) -> bytes:
-        """Returns the next step. The daemon has the request by now, so no error may say that nothing was changed."""
+        """Fetches the next step of a forwarded request from the daemon.
+
+        The daemon may already have executed the request. Errors therefore become OutcomeUnknown, except for GET and
+        HEAD.
+        """
         pace = current_pace()
         try:
             return await self._line.call(Verb.NEXT, number, pace.encode() if pace else b"")
@@ -92,7 +97,7 @@ class Forwarder:
                 raise
             raise OutcomeUnknown("gateway.no_answer", error.message, hint=error.hint) from error
 
-    async def _feed(self, number: int, body: BodySource) -> None:
+    async def _send_body_piece(self, number: int, body: BodySource) -> None:
         try:
             piece = await body.read()
         except DwError as error:

@@ -56,7 +56,7 @@ from dwd.runtime.workers import WorkerRunner
 REPORT_ITEMS_MAX = 200
 LOG_BYTES_MAX = MIB
 KEY_CHARACTERS_MAX = 200_000
-"""These three limit the size of a heartbeat reply."""
+"""Limits the size of a heartbeat reply, together with REPORT_ITEMS_MAX and LOG_BYTES_MAX."""
 IDLE_HEARTBEATS = 5
 """A worker counts as idle after this many heartbeats without a request. By then it has reported everything."""
 NO_NODE = NodeId(0)
@@ -136,7 +136,7 @@ class Gateway:
             self._forwarder,
             self._middleware,
         )
-        self._server.admission = self._admit
+        self._server.admission = self._check_admission
         self._server.queue.is_overloaded = lambda: self._news.is_overloaded
 
         async def answer_pins(call: IpcCall) -> bytes:
@@ -154,7 +154,7 @@ class Gateway:
             raise NotFound("node.unknown", f"the address of node {hex_id(node_id)} is unknown")
         return self._news.addresses[node_id]
 
-    def _admit(self) -> Admission:
+    def _check_admission(self) -> Admission:
         self._end_idle_state()
         return self._listener_state.admission()
 
@@ -165,7 +165,10 @@ class Gateway:
         self._idle_heartbeats = 0
 
     def _is_plain(self, head: RequestHead, operation: Operation) -> bool:
-        """Returns whether this worker can handle the request. It cannot while its list of suspects is outdated."""
+        """Returns whether this worker can handle the request without the daemon.
+
+        Returns False while the worker's list of suspected callers is outdated.
+        """
         self._daemon.catch_up()
         knows_suspects = self._counters.suspects_generation == self._news.suspects_generation
         return knows_suspects and self._triage.can_handle_locally(head, operation)
@@ -219,11 +222,11 @@ class Gateway:
         self._server.meter.set_objectives(state.objectives)
 
     async def _drain(self, _call: IpcCall) -> bytes:
-        _ = self._tasks.spawn(self._leave_without_quorum(), name="quorum watch")
+        _ = self._tasks.spawn(self._shut_down_on_quorum_loss(), name="quorum watch")
         has_failed = self._news.stopping is Admission.CLOSED
         await self._server.stop(FAILED_DRAIN_SECONDS if has_failed else self._process.settings.stop.drain_seconds)
         return b""
 
-    async def _leave_without_quorum(self) -> None:
+    async def _shut_down_on_quorum_loss(self) -> None:
         await wait_for_quorum_loss(self._meta, self._process.clock)
         self._meta.begin_shutdown(0.0)

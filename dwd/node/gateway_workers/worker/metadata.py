@@ -86,8 +86,11 @@ class ConsensusProxy:
         self._rounds: RoundClient | None = None
 
     def batch_reads(self, daemon: SocketCarrier, clock: Clock) -> asyncio.Task[None]:
-        """Sends the reads of shards to the daemon's `RoundServer`. The task ends with that connection."""
-        self._rounds = RoundClient(daemon, self._follow, clock, self._tasks)
+        """Starts batching shard ReadIndex requests to the daemon's `RoundServer`.
+
+        Returns a task that ends when the connection to the daemon ends.
+        """
+        self._rounds = RoundClient(daemon, self._sync_after_round, clock, self._tasks)
         return self._rounds.over
 
     async def read_index(self, group: GroupId, *, deadline: float) -> LogIndex:
@@ -99,7 +102,7 @@ class ConsensusProxy:
             self._databases.update_generation(group, live)
             return LogIndex(index)
 
-    def _follow(self, group: GroupId, live: int) -> None:
+    def _sync_after_round(self, group: GroupId, live: int) -> None:
         self._daemon.catch_up()
         self._databases.update_generation(group, live)
 
@@ -133,7 +136,7 @@ class ConsensusProxy:
 
 
 class DaemonFreshness(Freshness):
-    """Relies on the daemon's confirmations, and requests the latest when its own has expired."""
+    """Checks that a worker's control state is fresh. Asks the daemon again once the last confirmation expires."""
 
     def __init__(self, host: Consensus, daemon: DaemonPeer, clock: Clock) -> None:
         super().__init__(host, clock)

@@ -1,4 +1,4 @@
-"""A worker has no checks and no audit log of its own. It asks the daemon about each request that needs them."""
+"""Runs a worker's request checks and audit logging in the daemon, since a worker has neither of its own."""
 
 from __future__ import annotations
 

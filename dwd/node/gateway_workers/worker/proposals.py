@@ -36,7 +36,7 @@ DEADLINE_SPREAD_SECONDS = 1.0
 """Commands whose deadlines lie further apart do not share a batch."""
 
 Send = Callable[[GroupId, bytes, float], Awaitable[tuple[Outcome, bool]]]
-"""Does `Router.propose` in the daemon."""
+"""A callback that makes the daemon run `Router.propose`."""
 
 
 class _Command(NamedTuple):
@@ -54,7 +54,7 @@ class _Batch:
 
 
 class ProposalBatcher:
-    """Batches one worker's proposals. The worker's session windows limit how many can wait."""
+    """Batches one worker's proposals. The per-session limit on commands in flight bounds how many can wait."""
 
     def __init__(self, send: Send, tasks: Tasks) -> None:
         self._send, self._tasks = send, tasks
@@ -84,14 +84,14 @@ class ProposalBatcher:
         if not (commands := [command for command in batch.commands if not command.answer.done()]):
             return
         try:  # in an empty context, because the batch belongs to no single request
-            task = Context().run(self._tasks.spawn, self._deliver(group, commands), name="proposals")
+            task = Context().run(self._tasks.spawn, self._send_batch(group, commands), name="proposals")
         except DwError as error:
             _fail(commands, error)
         else:
             self._in_flight[group] += 1
             task.add_done_callback(lambda _: self._finish(group, commands))
 
-    async def _deliver(self, group: GroupId, commands: list[_Command]) -> None:
+    async def _send_batch(self, group: GroupId, commands: list[_Command]) -> None:
         batch = encode_batch([command.envelope for command in commands])
         try:
             with tracing.record_shared_span("gateway.send_batch", [command.span for command in commands]):

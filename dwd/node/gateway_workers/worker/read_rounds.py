@@ -48,13 +48,16 @@ class RoundClient:
         self.over = tasks.spawn(self._receive(), name="round answers")
 
     def join(self, group: GroupId, deadline: float) -> asyncio.Future[LogIndex]:
-        """Returns the future index to read at. It fails as `Host.read_index` does."""
+        """Queues a read for the shard's next ReadIndex round, and returns a future for the log index to read at.
+
+        The future fails with the errors of `Host.read_index`.
+        """
         future: asyncio.Future[LogIndex] = self._loop.create_future()
         self._waiting.setdefault(group, []).append((deadline, future))
         if group not in self._in_flight:
             self._due.set()
         if self._sweep_timer is None:
-            self._sweep_timer = self._loop.call_later(SWEEP_SECONDS, self._sweep)
+            self._sweep_timer = self._loop.call_later(SWEEP_SECONDS, self._expire_reads)
         return future
 
     async def _send(self) -> None:
@@ -83,7 +86,7 @@ class RoundClient:
             if group in self._waiting:
                 self._due.set()
 
-    def _sweep(self) -> None:
+    def _expire_reads(self) -> None:
         """Fails the reads that a stalled daemon has left waiting, and forgets clients that are gone."""
         now = self._clock.monotonic()
         error = Unavailable("gateway.no_answer", "the daemon did not confirm a read in time", hint="try another node")
@@ -91,7 +94,7 @@ class RoundClient:
         for reads in batches:
             _fail([(deadline, future) for deadline, future in reads if deadline + GRACE_SECONDS <= now], error)
             reads[:] = [(deadline, future) for deadline, future in reads if not future.done()]
-        self._sweep_timer = self._loop.call_later(SWEEP_SECONDS, self._sweep) if any(batches) else None
+        self._sweep_timer = self._loop.call_later(SWEEP_SECONDS, self._expire_reads) if any(batches) else None
 
 
 def _fail(reads: _Reads, error: DwError) -> None:
