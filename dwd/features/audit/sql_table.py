@@ -19,7 +19,7 @@ from dwd.features.sql.core.tables import INTEGER, TEXT, TIME, table
 PAGE_RECORDS = 100
 """Small enough that a page of the largest records still fits."""
 _COLUMN_OF = {field: "who" if field == "user" else field for field in TEXT_FIELDS}
-"""`user` is a function in SQL."""
+"""Maps event fields to column names. `user` becomes `who`, because `user` is a function in SQL."""
 
 AUDIT = table(
     "audit",
@@ -58,11 +58,11 @@ async def audit_rows(history: FullLog, nodes: Mapping[NodeId, str], scan: Scan) 
     cursor, more = 0, since < until
     while more:
         page = await history.query(query, cursor=cursor, limit=PAGE_RECORDS)
-        yield (_row(record, nodes) for record in page.records)
+        yield (_to_row(record, nodes) for record in page.records)
         cursor, more = page.cursor, bool(page.cursor)
 
 
-def _row(record: Record, nodes: Mapping[NodeId, str]) -> Row:
+def _to_row(record: Record, nodes: Mapping[NodeId, str]) -> Row:
     unix_ms, texts = split_event(record.body)
     return {
         "sequence": record.sequence,

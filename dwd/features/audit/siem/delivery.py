@@ -142,7 +142,11 @@ def _try_handshake(tls: ssl.SSLObject) -> bool:
 
 
 async def choose_port(sink: Sink, vendor_port: int, old: Sink | None) -> Sink:
-    """Returns the sink with its vendor's port, unless only its current port is open. A replaced sink keeps its port."""
+    """Returns the sink with the port to use.
+
+    If the replaced sink `old` used the sink's port or `vendor_port` on this host, that port stays. Otherwise
+    `vendor_port` is chosen, unless it is closed and the sink's own port is open.
+    """
     moved = replace(sink, endpoint=f"{sink.endpoint.rpartition(':')[0]}:{vendor_port}")
     if old and old.endpoint in {sink.endpoint, moved.endpoint}:
         return replace(sink, endpoint=old.endpoint)

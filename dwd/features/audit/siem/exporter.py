@@ -78,13 +78,13 @@ class SiemExporter:
         self._worked_ms = self._clock.unix_ms()
         sinks = {entry.name: entry for entry in self._store.list_cached()} if self._outbox.leads() else {}
         for name, route in list(self._routes.items()):
-            if name not in sinks or not _is_same(sinks[name].value, route.kept.value):
+            if name not in sinks or not _has_same_settings(sinks[name].value, route.kept.value):
                 self._routes.pop(name).cancel()
         routes = (
             (kept, self._routes.setdefault(name, _Route(kept=kept, cursor=kept.value.cursor)))
             for name, kept in sinks.items()
         )
-        start_rounds(routes, self._round, self._tasks, name=self.name)
+        start_rounds(routes, self._run_round, self._tasks, name=self.name)
         return Progress.IDLE
 
     def lags(self) -> Iterator[tuple[float, dict[str, str]]]:
@@ -100,7 +100,7 @@ class SiemExporter:
         for name, since_ms in since.items():
             yield max(0, now_ms - (since_ms or now_ms)) / 1000, {"sink": name}
 
-    async def _round(self, kept: Kept[Sink], route: _Route) -> None:
+    async def _run_round(self, kept: Kept[Sink], route: _Route) -> None:
         route.kept, began = kept, self._clock.monotonic()
         try:
             while route.due <= self._clock.monotonic() < began + ROUND_SECONDS:
@@ -108,7 +108,7 @@ class SiemExporter:
                     break
                 await asyncio.sleep(0)  # nothing else yields if the sink filters out every record
         except DwError as error:
-            self._fail(route, f"this node cannot send: {error.message}")
+            self._record_failure(route, f"this node cannot send: {error.message}")
         if route.cursor != route.kept.value.cursor and self._clock.monotonic() >= route.saved + SAVE_SECONDS:
             route.saved = self._clock.monotonic()
             with suppress(DwError):  # sending goes on without control, and a later round saves the cursor
@@ -116,7 +116,7 @@ class SiemExporter:
 
     async def _send_batch(self, route: _Route) -> bool:
         """Sends one batch. Returns whether there may be more."""
-        records, sink = await self._next_records(route), route.kept.value
+        records, sink = await self._read_next_batch(route), route.kept.value
         route.waiting_since_ms = stamp_ms(records[0].stamp) if records else 0
         if not records:
             route.cursor = route.cursor.without_failure()
@@ -144,10 +144,10 @@ class SiemExporter:
         if receipt.blames_event and len(wanted) > 1:
             route.batch = 1  # the event that it objects to is found by sending it alone
         else:
-            self._fail(route, receipt.failure)
+            self._record_failure(route, receipt.failure)
         return True
 
-    async def _next_records(self, route: _Route) -> Sequence[Record]:
+    async def _read_next_batch(self, route: _Route) -> Sequence[Record]:
         route.read = [record for record in route.read if record.sequence >= route.cursor.next]
         if not route.read:
             route.cursor, route.read = await self._outbox.read(route.kept.name, route.cursor, route.batch)
@@ -155,7 +155,7 @@ class SiemExporter:
         fitting = sum(size <= BATCH_BYTES for size in accumulate(len(record.body) for record in records))
         return records[: max(1, fitting)]
 
-    def _fail(self, route: _Route, failure: str) -> None:
+    def _record_failure(self, route: _Route, failure: str) -> None:
         if not route.cursor.failure:
             _log.warning("a sink is not accepting events", sink=route.kept.name, reason=failure)
         since_ms = route.cursor.failing_since_ms or self._clock.unix_ms()
@@ -164,14 +164,17 @@ class SiemExporter:
         route.back_off(self._clock.monotonic(), 1.0, BACK_OFF_SECONDS_MAX)
 
 
-def _is_same(left: Sink, right: Sink) -> bool:
+def _has_same_settings(left: Sink, right: Sink) -> bool:
     return replace(left, cursor=right.cursor) == right
 
 
 REWOUND_ACTION = "siem:SinkRewound"
 SKIPPED_ACTION = "siem:SinkSkipped"
 REWIND_MS = HOUR_MS
-"""Records after a recovery are younger than the lost ones, unless a clock is wrong by more than this."""
+"""How far a cursor is rewound after the audit log lost records.
+
+Records written after a recovery are newer than the lost records, unless a clock is wrong by more than this.
+"""
 
 
 class ArchivedRecords(Protocol):
@@ -189,6 +192,7 @@ class Outbox:
         self._audit, self._reader, self._sealed, self._clock = audit, reader, sealed, clock
 
     def leads(self) -> bool:
+        """Returns whether this node leads the audit group."""
         return self._reader.leads()
 
     async def read(self, sink: str, cursor: Cursor, limit: int) -> tuple[Cursor, Sequence[Record]]:
@@ -202,26 +206,26 @@ class Outbox:
         if cursor.next < head.first and cursor.next < (oldest := await self._sealed.first()):
             why = f"records {cursor.next} to {oldest - 1} expired before they were delivered to the sink"
             cursor = await self._move_cursor(sink, cursor, oldest, SKIPPED_ACTION, why)
-        records = await self._records(head, cursor.next, limit)
+        records = await self._read_records(head, cursor.next, limit)
         previous = records[0].previous if records else head.hash
         if cursor.next <= head.last + 1 and cursor.previous in {b"", previous}:
             return cursor, records
-        first = await self._first_since(head, cursor.taken_ms - REWIND_MS)
+        first = await self._find_first_since(head, cursor.taken_ms - REWIND_MS)
         why = f"the audit log has lost record {cursor.next - 1}, which the sink received; resending from record {first}"
         cursor = await self._move_cursor(sink, cursor, first, REWOUND_ACTION, why)
-        return cursor, await self._records(head, first, limit)
+        return cursor, await self._read_records(head, first, limit)
 
-    async def _records(self, head: Head, first: int, limit: int) -> Sequence[Record]:
+    async def _read_records(self, head: Head, first: int, limit: int) -> Sequence[Record]:
         if first < head.first:
             return await self._sealed.sealed(first, head.first - 1)
         return await self._reader.read(first, limit) if first <= head.last else ()
 
-    async def _first_since(self, head: Head, since_ms: int) -> int:
+    async def _find_first_since(self, head: Head, since_ms: int) -> int:
         """Finds the first record logged at or after `since_ms`. Timestamps never decrease, so it bisects."""
         low, high = await self._sealed.first() if since_ms > 0 else head.first, head.last + 1
         while low < high:
             middle = (low + high) // 2
-            if stamp_ms((await self._records(head, middle, 1))[0].stamp) < since_ms:
+            if stamp_ms((await self._read_records(head, middle, 1))[0].stamp) < since_ms:
                 low = middle + 1
             else:
                 high = middle

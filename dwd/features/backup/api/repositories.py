@@ -126,7 +126,7 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
         """
         context, request = self._context, pb.ProbeDirectoryRequest(location=location, file=file)
 
-        async def ask(row: NodeRow) -> None:
+        async def probe_node(row: NodeRow) -> None:
             try:
                 stub = repositories_pb2_grpc.RepositoriesStub(context.channels.to(row.node))
                 await call(stub.ProbeDirectory, request, seconds=PROBE_SECONDS, mutation=False)
@@ -136,7 +136,7 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
                 _log.warning("could not check whether a node can access a repository", peer=row.name, location=location)
 
         await for_each_concurrent(
-            [row for row in context.meta.view.topology().nodes if row.node != context.node], ask, at_once=16
+            [row for row in context.meta.view.topology().nodes if row.node != context.node], probe_node, at_once=16
         )
 
     async def _add_spans(

@@ -149,7 +149,10 @@ class Archiver:
             pass
 
     async def _start_automatic_run(self, state: _PolicyTask, name: str, track: PolicyCursor) -> None:
-        """Starts a backup if the archive is old and has no scheduled backup, or would not survive a shard split."""
+        """Starts a backup if the archive would not survive a shard split.
+
+        Also starts a backup if the policy has no schedule and its last backup is old.
+        """
         dr, outdated = self._dr, is_outdated(self._dr, track.source)
         is_old = track.last is not None and stamp_ms(track.last.cut) + UNSCHEDULED_MS < dr.clock.unix_ms()
         due = outdated or (is_old and track.source.shard_map_epoch == ANY_MAP)
@@ -171,7 +174,9 @@ class Archiver:
 
 
 class Shipper:
-    """Ships the changes of one continuous policy.
+    """Copies the changes of one continuous policy to its repository.
+
+    A hold makes a shard retain its changelog. A stamp is a timestamp in that changelog.
 
     Invariants:
     * a shard's hold is trimmed only up to a stamp whose changes and control state are archived. So the hold's

@@ -52,7 +52,10 @@ class Copier:
         self._wait_deadline: float | None = None
 
     async def saved(self, images: Sequence[VersionImage]) -> list[SavedChange]:
-        """Returns a change for each image. Their blobs are durable after the writer's next flush."""
+        """Copies the data of each version image to the repository, and returns one change record per image.
+
+        The copied blobs are durable after the writer's next flush.
+        """
         decrypted = [self._watcher.decrypt_row(image, image.content) if image.content else None for image in images]
         readable = (image for image, row in zip(images, decrypted, strict=True) if row)
         copied = iter(await self._copy([placed for image in readable for placed in image.blocks]))

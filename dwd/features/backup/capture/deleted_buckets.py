@@ -62,7 +62,7 @@ async def sweep_keys(dr: DrContext) -> int:
 async def _find_unshipped_holds(
     dr: DrContext, bucket: str, known: dict[GroupId, list[HoldRow]], deadline: float
 ) -> list[HoldRow]:
-    """Returns the holds over a bucket whose changes wait for an archive. `known` caches them by shard."""
+    """Returns the changelog holds that cover the bucket and have unarchived changes. `known` caches holds by shard."""
     shards = dr.meta.holders(bucket)
     for shard in shards:
         if shard not in known:

@@ -43,6 +43,7 @@ def body(sink: Sink, records: Sequence[Record], cluster: str) -> bytes:
 
 
 def receipt(status: int, answer: bytes, count: int) -> Receipt:
+    """Parses the collector's response into the number of events accepted and the reason for any failure."""
     response = json_object(answer)
     code, number = response.get("code"), response.get("invalid-event-number")
     if type(code) is not int:
