@@ -114,13 +114,13 @@ class Hold:
     ) -> tuple[list[VersionImage], Stamp]:
         """Returns about `bytes_max` of the next changes, in order, and the stamp up to which they are complete.
 
-        That stamp is above `after` if the cut is. Raises Conflict HISTORY_LOST.
+        If `cut` is later than `after`, so is the returned stamp. Raises Conflict HISTORY_LOST.
         """
         images: list[VersionImage] = []
         for shard in shards:
             query, more = HistoryPage(hold=self.name, after=after, through=cut, limit=CHANGES_A_PAGE), True
             while more:
-                page = await self._page(shard, query)
+                page = await self._read_page(shard, query)
                 images = sorted([*images, *page.images], key=_STAMP)
                 if (full := bisect_left(list(accumulate(map(_estimate_bytes, images))), bytes_max)) < len(images):
                     cut = images[full].stamp
@@ -129,7 +129,7 @@ class Hold:
                     query = replace(query, after=page.images[-1].stamp, after_number=page.last_number, through=cut)
         return images, cut
 
-    async def _page(self, shard: GroupId, query: HistoryPage) -> ImagesAnswer:
+    async def _read_page(self, shard: GroupId, query: HistoryPage) -> ImagesAnswer:
         """Reads one page of a shard's changelog.
 
         A change from before a split may reference another shard's block, which is freed with that shard's changelog.

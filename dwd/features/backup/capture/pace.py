@@ -16,8 +16,9 @@ _REQUESTS = frozenset({"dwd.gateway.requests", "dwd.rest.requests"})
 
 
 class Pace:
-    """Throttles a backup. While clients are busy, it pauses three times as long as it worked, so slow nodes pause
-    longer.
+    """Throttles a backup.
+
+    While clients are busy, the backup pauses three times as long as it worked, so slow nodes pause longer.
 
     It sees the requests that this node answers, and the commands of the shards that this node has a copy of.
     """

@@ -24,9 +24,12 @@ _log = structlog.get_logger("dwd.dr")
 TRACK_KIND = "backup.track"
 RUN_KIND = "backup.run"
 ANY_MAP = -1
-"""Replaces the epoch in a source that survives splits and merges. Its archive is one stream for all shards."""
+"""The `shard_map_epoch` of a source that stays valid through shard splits and merges.
+
+The archive of such a source has a single stream of changes for all shards.
+"""
 ALL_SHARDS = 0
-"""The number of that stream. In an archive of release 1.1, each shard has a stream under its own number."""
+"""The number of the stream that all shards share. In release 1.1, each shard had a stream under its own number."""
 
 
 @frozen
@@ -61,7 +64,10 @@ def summarize_loss(versions: Iterable[SavedVersion]) -> Loss | None:
 
 @frozen
 class PolicyCursor:
-    """The progress of one policy. It exists from before the first hold until the last one is released."""
+    """The backup progress of one policy.
+
+    The record exists from before the policy's first changelog hold is set until its last hold is released.
+    """
 
     source: Source = field(default_factory=Source)
     hold: str = ""
@@ -99,7 +105,7 @@ def policy_cursors(dr: DrContext) -> Records[PolicyCursor]:
 
 
 def source_of(dr: DrContext, policy: Policy) -> Source:
-    """Returns the source that a new base of the policy gets."""
+    """Returns the `Source` for a new base backup of the policy."""
     inherited = dr.meta.version(CONTROL_GROUP) >= INHERITED_VERSION
     epoch = ANY_MAP if inherited else _get_shard_map_epoch(dr)
     return Source(repo=policy.repo, scope=policy.scope, shard_map_epoch=epoch, recoveries=len(_list_recoveries(dr)))
@@ -113,7 +119,7 @@ def _list_recoveries(dr: DrContext) -> list[Stamp]:
 def is_recovered_since_base(dr: DrContext, track: PolicyCursor) -> bool:
     """Returns whether the cluster recovered from quorum loss after the base backup.
 
-    A base of release 1.1 whose job is gone counts as older than every recovery.
+    A base backup by release 1.1 whose job record is gone counts as older than every recovery.
     """
     if track.last is None:
         return False
@@ -124,13 +130,13 @@ def is_recovered_since_base(dr: DrContext, track: PolicyCursor) -> bool:
 
 
 def is_current(dr: DrContext, policy: Policy, source: Source) -> bool:
-    """Returns whether a hold that was set for the source still serves the policy."""
+    """Returns whether `source` still matches the policy and the shard map, so that its changelog hold stays usable."""
     same = (source.repo, source.scope) == (policy.repo, policy.scope)
     return same and source.shard_map_epoch in {ANY_MAP, _get_shard_map_epoch(dr)}
 
 
 def is_outdated(dr: DrContext, source: Source) -> bool:
-    """Returns whether the next split would invalidate this source, but not the source of a new base."""
+    """Returns whether a shard split would invalidate `source`, although a new base backup would survive splits."""
     return source.shard_map_epoch != ANY_MAP and dr.meta.version(CONTROL_GROUP) >= INHERITED_VERSION
 
 
@@ -144,7 +150,7 @@ def streams_of(source: Source, shards: tuple[GroupId, ...]) -> dict[int, tuple[G
 
 
 async def hold_of(dr: DrContext, track: PolicyCursor) -> tuple[Hold, dict[GroupId, HoldRow]]:
-    """Returns the cursor's hold in the current shards, and its rows."""
+    """Returns the cursor's changelog hold under the current shard map, and the hold's row from each shard."""
 
     async def read_hold() -> tuple[Hold, dict[GroupId, HoldRow]]:
         hold = Hold(dr, track.hold, shards_of(dr, track.source.scope))

@@ -1,6 +1,6 @@
 """The job backup.run: takes one backup of a policy.
 
-It builds on the policy's last backup. Where that cannot be done, it takes a base under a new hold.
+The backup is incremental if possible. Otherwise the job takes a full (base) backup under a new changelog hold.
 Invariant: history is trimmed only after the manifest that holds it is in the repository.
 """
 
@@ -259,7 +259,7 @@ class RunKind:
         if not is_current(dr, policy, cursor.source):
             raise history_lost("the shard map changed")
         if not cursor.archive:
-            await self._leave_archive(job, policy, cursor)
+            await self._stop_old_archive(job, policy, cursor)
         manifest = await writer.commit(
             cursor.tree,
             policy=name,
@@ -308,7 +308,7 @@ class RunKind:
             await self._cursors.put(name, track, fence=job.fence)
         _log.info("backup completed", policy=name, backup=manifest.id, versions=manifest.versions)
 
-    async def _leave_archive(self, job: RunningJob, policy: Policy, cursor: Cursor) -> None:
+    async def _stop_old_archive(self, job: RunningJob, policy: Policy, cursor: Cursor) -> None:
         """Flushes the old archive up to the backup's timestamp, and stops it before a manifest names a new archive.
 
         Readers follow the newest manifest. If the job ended right after writing it, later uploads would never be found.

@@ -26,9 +26,10 @@ _SAVED = frozenset({Part.TOPOLOGY, Part.BUCKETS, Part.USERS, Part.API_TOKENS, Pa
 
 
 class ScopeWatcher:
-    """Tracks control state in `control`: that of the last `look`, plus every bucket seen since `forget_deleted`.
+    """Keeps a copy of the scope's control state in `control`.
 
-    One `look` before a cut and one after it therefore find every bucket that has versions at the cut.
+    The copy holds the state that `look` last read, plus every bucket seen since `forget_deleted`. Calling `look` before
+    and after a backup's timestamp is chosen therefore finds every bucket that has versions at that timestamp.
     """
 
     def __init__(self, dr: DrContext, scope: Scope, *, archiving: bool = False) -> None:
@@ -42,7 +43,7 @@ class ScopeWatcher:
         self._deleted = 0
 
     async def look(self) -> None:
-        """Reads every change to the control group that was acknowledged before the call."""
+        """Refreshes `control` with every control group change that was acknowledged before the call."""
         meta = self._dr.meta
         await meta.refresh_view(deadline=self._dr.deadline())
         revision = meta.view.revision(_SAVED)

@@ -177,7 +177,7 @@ class BackupWatch:
                 await policy_cursors(self._dr).put(status.name, dated, expected=record.revision)
 
 
-def _watched() -> list[tuple[Status, dict[str, str]]]:
+def _list_labeled_statuses() -> list[tuple[Status, dict[str, str]]]:
     return [(status, {"policy": status.name}) for watch in list(_watches) for status in watch.found]
 
 
@@ -186,7 +186,9 @@ RPO = gauge(
     "dwd.backup.rpo",
     "Age of the oldest change that is not yet in a policy's repository",
     "s",
-    lambda: [(status.rpo_seconds, labels) for status, labels in _watched() if status.rpo_seconds is not None],
+    lambda: [
+        (status.rpo_seconds, labels) for status, labels in _list_labeled_statuses() if status.rpo_seconds is not None
+    ],
     labels=("policy",),
     needed_by=Audience.ON_CALL,
 )
@@ -194,7 +196,7 @@ ALARMS = gauge(
     "dwd.backup.policy_alarms",
     "Active alarms of a backup policy, excluding repository alarms",
     "{alarm}",
-    lambda: [(len(status.alarms), labels) for status, labels in _watched()],
+    lambda: [(len(status.alarms), labels) for status, labels in _list_labeled_statuses()],
     labels=("policy",),
     needed_by=Audience.ON_CALL,
 )
@@ -204,7 +206,7 @@ BLOCKED = gauge(
     "1",
     lambda: [
         (int(bool(status.blocked) or (status.policy.continuous and status.track.archiver_blocked)), labels)
-        for status, labels in _watched()
+        for status, labels in _list_labeled_statuses()
     ],
     labels=("policy",),
     needed_by=Audience.ON_CALL,

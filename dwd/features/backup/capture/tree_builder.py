@@ -64,7 +64,7 @@ class Cursor:
     control: str = ""
     shards_done: int = 0
     reached: Stamp = NEVER
-    """The changes of the next stream are applied up to here."""
+    """The stamp up to which the changes of the first unfinished stream have been applied."""
     rows: int = 0
     added_bytes: int = 0
 
@@ -88,11 +88,11 @@ class TreeBuilder:
         if not self._cursor.cut:
             for bucket in () if self._cursor.previous else self._watcher.control.buckets:
                 await self._scan(bucket.name)
-            await self._fix_cut()
+            await self._choose_cut()
         control = await self._writer.repository.load(self._cursor.control)
         buckets = {bucket.name for bucket in from_json(SavedControl, control).buckets}
         for stream in list(self.streams)[self._cursor.shards_done :]:
-            await self._catch_up(stream, buckets)
+            await self._replay_stream(stream, buckets)
             self._cursor = replace(self._cursor, shards_done=self._cursor.shards_done + 1, reached=NEVER)
         await self._checkpoint()
         return self._cursor, control
@@ -121,7 +121,7 @@ class TreeBuilder:
                     await self._draft.add([change.after for change in changes if change.after])
                     await self._advance(replace(self._cursor, scanned=changes[-1].name), len(changes))
 
-    async def _fix_cut(self) -> None:
+    async def _choose_cut(self) -> None:
         await self._watcher.look()
         self._watcher.forget_deleted()
         cut = await self.hold.take_watermark()
@@ -129,8 +129,11 @@ class TreeBuilder:
         control = await self._writer.store("control", to_json(self._watcher.control))
         self._cursor = replace(self._cursor, cut=cut, control=control)
 
-    async def _catch_up(self, stream: int, buckets: set[str]) -> None:
-        """Reads the changes that the archiver has trimmed from the archive, and the rest from the shards."""
+    async def _replay_stream(self, stream: int, buckets: set[str]) -> None:
+        """Applies a stream's changes up to the backup's timestamp.
+
+        Changes that the archiver has already trimmed are read from the archive. The rest are read from the shards.
+        """
         await self._replay_archive(stream)
         while self._reached < self._cursor.cut:
             try:
@@ -176,7 +179,10 @@ class TreeBuilder:
             await self._checkpoint()
 
     async def _checkpoint(self) -> None:
-        """Saves progress, less often for changes than for a scan: changes force page rewrites all over the tree."""
+        """Saves the tree and the job's cursor, and schedules the next checkpoint.
+
+        Checkpoints are rarer during replay than during the scan, because changes force page rewrites all over the tree.
+        """
         tree = await self._draft.save()
         self._cursor = replace(self._cursor, tree=tree, added_bytes=self._added_before + self._writer.written_bytes)
         await self._job.report(cursor=to_json(self._cursor), flush=True)

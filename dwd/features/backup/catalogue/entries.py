@@ -46,9 +46,9 @@ class Policy:
     """Whether its runs keep their full speed while clients are busy."""
     bytes_per_second: int = 0
     hold_bytes: int = 8 * GIB
-    """The most that each shard retains for unsaved changes."""
+    """The maximum bytes that each shard retains for changes that are not yet backed up."""
     rpo_seconds: int = 0
-    """A change that stays unsaved for longer is an alarm."""
+    """The recovery point objective. An alarm is raised if a change is not backed up within this time."""
 
 
 @frozen
