@@ -37,7 +37,7 @@ class DrContext:
     portable: frozenset[str]
     """The names of the settings that mean the same in another cluster."""
     local: frozenset[str] = frozenset()
-    """The names of the other settings."""
+    """The names of the settings that apply only to this cluster."""
     jobs: JobStore
 
     @property

@@ -64,8 +64,8 @@ async def save_control(dr: DrContext, scope: Scope) -> SavedControl:
         if bucket is None:
             return keys
         owner = SavedUser(name=bucket.owner, admin=False, standing=Standing.ENABLED)
-        return replace(keys, users=(owner,), buckets=(_bucket(view, bucket, portable[bucket.name]),))
-    buckets = (_bucket(view, row, portable[row.name]) for page in view.bucket_pages() for row in page)
+        return replace(keys, users=(owner,), buckets=(_save_bucket(view, bucket, portable[bucket.name]),))
+    buckets = (_save_bucket(view, row, portable[row.name]) for page in view.bucket_pages() for row in page)
     remotes = await meta.read(ListRemotes(), deadline=dr.deadline())
     return replace(
         keys,
@@ -127,7 +127,11 @@ def _list_omissions(view: ControlView) -> Iterator[str]:
 
 
 def _split_settings(dr: DrContext) -> tuple[dict[str, list[tuple[str, str]]], list[tuple[str, str]]]:
-    """Returns the portable values by bucket, the cluster's under "", and the keys and values of all others."""
+    """Splits the settings into those that another cluster can use and those that fit only this cluster.
+
+    The first result maps bucket names to (name, value) pairs, with cluster-wide settings under "". The second is a list
+    of (key, value) pairs.
+    """
     portable, local = defaultdict[str, list[tuple[str, str]]](list), []
     for row in dr.meta.view.topology().settings:
         name, scope = split_key(row.name)
@@ -138,7 +142,7 @@ def _split_settings(dr: DrContext) -> tuple[dict[str, list[tuple[str, str]]], li
     return portable, local
 
 
-def _bucket(view: ControlView, row: BucketRow, settings: list[tuple[str, str]]) -> SavedBucket:
+def _save_bucket(view: ControlView, row: BucketRow, settings: list[tuple[str, str]]) -> SavedBucket:
     return SavedBucket(
         name=row.name,
         owner=row.owner,

@@ -27,7 +27,7 @@ class Backup:
     alarms: tuple[str, ...] = ()
 
 
-async def _gather(context: FeatureContext) -> tuple[Backup, ...]:
+async def _gather_policies(context: FeatureContext) -> tuple[Backup, ...]:
     return tuple(
         Backup(
             name=policy.name,
@@ -77,7 +77,7 @@ def backup_late(facts: Facts) -> Iterator[DoctorFinding]:
             )
 
 
-async def _gather_copy(context: FeatureContext) -> CopyStatus:
+async def _get_copy_status(context: FeatureContext) -> CopyStatus:
     return context.get(CopyStatus)
 
 
@@ -102,5 +102,5 @@ def check_metadata_copy(facts: Facts) -> Iterator[DoctorFinding]:
 CHECKS = FeatureChecks(
     checks=(no_backup, backup_late, check_metadata_copy),
     after="survival-goal",
-    sources={SOURCE: _gather, COPY_SOURCE: _gather_copy},
+    sources={SOURCE: _gather_policies, COPY_SOURCE: _get_copy_status},
 )

@@ -1,4 +1,4 @@
-"""Backup repositories and policies in a configuration file. Pruning either leaves the backups in place."""
+"""Handles the backup repositories and policies of a configuration file. Removing an entry deletes no backups."""
 
 from __future__ import annotations
 

@@ -48,7 +48,10 @@ class Withdrawal:
 
 @frozen
 class PendingSegment:
-    """A segment that may still be written, at any time. `files` are its packs, or one file that lists them."""
+    """An archive segment whose upload may still complete at any time.
+
+    `files` names the packs that the segment needs, or a single file that lists those packs.
+    """
 
     visitor: str
     path: str
@@ -57,7 +60,10 @@ class PendingSegment:
 
 @frozen
 class RepoLock:
-    """The claims on a repository. Those of ended jobs are ignored. `visitors` are leases that expire at a Unix ms."""
+    """The shared and exclusive claims on a repository. Claims of finished jobs are ignored.
+
+    `visitors` maps each lease holder to its expiry in Unix ms. `closed_by` is the job with the exclusive lock.
+    """
 
     generation: int = 0
     jobs: tuple[JobId, ...] = ()
@@ -68,7 +74,7 @@ class RepoLock:
     waiting: Mapping[JobId, tuple[str, ...]] = field(default_factory=dict)
     """The runs that released their claim for a prune, each with the tree and control state that it resumes from."""
     owed: Withdrawal | None = None
-    """The withdrawal that a prune decided on, but could not write for lack of space."""
+    """The removal markers that a prune still has to write, because the target had no space for them."""
     pending: tuple[PendingSegment, ...] = ()
 
 
@@ -94,7 +100,10 @@ async def claims(dr: DrContext, repo: str) -> RepoLock:
 
 
 def evicted_ends(dr: DrContext, repo: str) -> Records[ArchiveEnd]:
-    """Returns the end of each policy's newest archive, for those that did not fit into the lock's record."""
+    """Returns the records of archive ends that no longer fit into the lock's record.
+
+    Each record says where one policy's newest archive ends.
+    """
     return dr.records(f"backup.archive_end/{repo}", ArchiveEnd)
 
 
@@ -110,7 +119,7 @@ async def acquire_shared(dr: DrContext, repo: str, job: RunningJob) -> None:
     """Claims a repository until the job ends. Raises Busy during an exclusive lock, so the step is retried."""
 
     def add_claim(lock: RepoLock) -> RepoLock:
-        _require_open(lock, repo)
+        _require_unlocked(lock, repo)
         waiting = {job_id: files for job_id, files in lock.waiting.items() if job_id != job.id}
         return replace(lock, jobs=tuple(sorted({*lock.jobs, job.id})), waiting=waiting)
 
@@ -140,7 +149,7 @@ async def repo_lease(dr: DrContext, repo: str, visitor: str) -> AsyncIterator[Re
     """
 
     def acquire(lock: RepoLock) -> RepoLock:
-        _require_open(lock, repo)
+        _require_unlocked(lock, repo)
         return replace(lock, visitors={**lock.visitors, visitor: dr.clock.unix_ms() + VISIT_MS})
 
     def release(lock: RepoLock) -> RepoLock:
@@ -160,11 +169,11 @@ async def repo_lease(dr: DrContext, repo: str, visitor: str) -> AsyncIterator[Re
 
     entered = await _change(dr, repo, acquire)
     lease = RepoLease(entered.generation, visitor)
-    renewing = dr.objects.tasks.spawn(_renew(dr, repo, visitor), name="backup.visit")
+    renewing = dr.objects.tasks.spawn(_keep_renewing_lease(dr, repo, visitor), name="backup.visit")
     try:
         try:
             yield lease
-            evicted = await _evict(dr, repo, entered.shipped, lease.shipped)
+            evicted = await _evict_stamps(dr, repo, entered.shipped, lease.shipped)
         finally:
             _ = renewing.cancel()
     except Exception:
@@ -214,7 +223,7 @@ async def acquire_exclusive(dr: DrContext, repo: str, job: RunningJob) -> None:
 async def release_exclusive(dr: DrContext, repo: str, job: RunningJob) -> bool:
     """Releases the job's exclusive lock.
 
-    Returns whether it was still held, so that nobody entered since `acquire_exclusive`.
+    Returns whether the job still held the lock, which means that nobody used the repository since `acquire_exclusive`.
     """
     record = await repo_locks(dr).find(repo)
     if record is None or record.value.closed_by != job.id:
@@ -231,7 +240,7 @@ async def release_exclusive(dr: DrContext, repo: str, job: RunningJob) -> bool:
 
 
 async def defer_withdrawal(dr: DrContext, repo: str, job: RunningJob, owed: Withdrawal | None) -> None:
-    """Records what the holder of the exclusive lock still has to write. Raises Busy if it has lost the lock."""
+    """Records the removal markers that the job has yet to write. Raises Busy if the job lost the exclusive lock."""
 
     def set_withdrawal(lock: RepoLock) -> RepoLock:
         if lock.closed_by != job.id:
@@ -254,7 +263,7 @@ def _merge_highest(some: Mapping[str, int], others: Mapping[str, int]) -> dict[s
     return dict(sorted([*some.items(), *others.items()]))
 
 
-async def _evict(dr: DrContext, repo: str, known: Mapping[str, int], added: Mapping[str, int]) -> dict[str, int]:
+async def _evict_stamps(dr: DrContext, repo: str, known: Mapping[str, int], added: Mapping[str, int]) -> dict[str, int]:
     """Returns the stamps to drop from the lock.
 
     The stamp of a policy's newest archive moves to its own record, because no manifest has it.
@@ -269,7 +278,7 @@ async def _evict(dr: DrContext, repo: str, known: Mapping[str, int], added: Mapp
     return evicted
 
 
-async def _renew(dr: DrContext, repo: str, visitor: str) -> None:
+async def _keep_renewing_lease(dr: DrContext, repo: str, visitor: str) -> None:
     def extend(lock: RepoLock) -> RepoLock:
         longer = {visitor: dr.clock.unix_ms() + VISIT_MS} if visitor in lock.visitors else {}
         return replace(lock, visitors={**lock.visitors, **longer})
@@ -292,7 +301,10 @@ async def _change(
 
 
 async def _find_ended_jobs(dr: DrContext, lock: RepoLock) -> set[JobId]:
-    """Returns the lock's ended jobs and any paused prune. The local replica may be too stale to tell."""
+    """Returns the jobs whose claims are void: finished jobs, and a paused holder of the exclusive lock.
+
+    The jobs are read from the control group, because the local replica may be too stale.
+    """
     named = (*lock.jobs, *lock.waiting, *([lock.closed_by] if lock.closed_by else []))
     rows = {job: (await dr.meta.read(GetJob(job=job), deadline=dr.deadline())).job for job in named}
     paused = {job for job, row in rows.items() if row and row.state is JobState.PAUSED and job == lock.closed_by}
@@ -318,7 +330,7 @@ def _require_unpruned(lock: RepoLock, repo: str, lease: RepoLease) -> None:
         raise Busy("backup.pruning", f"repository {repo} was pruned in the meantime", hint="try again")
 
 
-def _require_open(lock: RepoLock, repo: str) -> None:
+def _require_unlocked(lock: RepoLock, repo: str) -> None:
     if lock.closed_by is not None:
         raise Busy(
             "backup.pruning",

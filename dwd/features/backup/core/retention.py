@@ -53,9 +53,10 @@ def plan_retention(
     pinned: Mapping[int, str],
     automatic: Collection[int] = (),
 ) -> RetentionPlan:
-    """Selects the backups to keep, given as numbers with their Unix ms. `pinned` ones stay for the reason given.
+    """Selects the backups to keep. `cuts` maps each backup's number to its time in Unix ms.
 
-    The rules that count backups or periods skip the `automatic` ones.
+    Backups in `pinned` are always kept, for the reason given there. Rules that count backups or periods skip the
+    backups in `automatic`.
     """
     order = sorted(cuts, key=lambda number: (cuts[number], number), reverse=True)
     newest = [order[0], max(order)] if order else []

@@ -99,7 +99,7 @@ class SavedControl:
     deleted_buckets: tuple[tuple[str, tuple[tuple[str, str], ...]], ...] = ()
     """The names of deleted buckets, each with the settings that hold for the next bucket of that name."""
     local_settings: tuple[tuple[str, str], ...] = ()
-    """The keys and values that fit only the saved cluster. A restore names them, and sets none."""
+    """The settings that fit only the saved cluster, as (key, value) pairs. A restore reports but never applies them."""
     entities: tuple[SavedEntity, ...] = ()
     """The IAM entities, each listed after the entities that it references."""
     vault_keys: tuple[str, ...] = ()

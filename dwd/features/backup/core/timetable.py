@@ -25,7 +25,7 @@ class Timetable:
     window_seconds: int = 0
 
     def next_after(self, unix_ms: int) -> int:
-        """Returns the first time after this one, in Unix ms. Raises InvalidArgument."""
+        """Returns the first scheduled time after `unix_ms`, in Unix ms. Raises InvalidArgument."""
         try:
             now = datetime.fromtimestamp(unix_ms // 1000, ZoneInfo(self.zone))
         except (ZoneInfoNotFoundError, ValueError, OSError):

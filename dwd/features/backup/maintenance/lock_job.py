@@ -67,9 +67,11 @@ class LockKind:
         while (held := await repository.target.exists(numbered_path("holds", number))) != done:
             await target_locks(dr, name).remove(str(number), fence=job.fence)
             if not held:
-                await _release(job, repository, number)
+                await _unlock_files(job, repository, number)
             elif await has_object_lock(repository):
-                await target_locks(dr, name).put(str(number), await _hold(job, repository, number), fence=job.fence)
+                await target_locks(dr, name).put(
+                    str(number), await _lock_files(job, repository, number), fence=job.fence
+                )
             done = held
 
     async def verify(self, job: RunningJob) -> None:
@@ -81,10 +83,10 @@ class LockKind:
         )
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Leaves the rest to the next verification or prune."""
+        """Does nothing. The next verification or prune starts a job for the remaining files."""
 
 
-async def _hold(job: RunningJob, repository: Repository, number: int) -> TargetLock:
+async def _lock_files(job: RunningJob, repository: Repository, number: int) -> TargetLock:
     await repository.store(numbered_path("locks", number), repository.config.path.encode())
     files = await _list_files(repository, number)
     if missing_error := await _set_holds(job, repository, files, held=True):
@@ -92,7 +94,7 @@ async def _hold(job: RunningJob, repository: Repository, number: int) -> TargetL
     return TargetLock(files=len(files))
 
 
-async def _release(job: RunningJob, repository: Repository, number: int) -> None:
+async def _unlock_files(job: RunningJob, repository: Repository, number: int) -> None:
     target, mark = repository.target, numbered_path("locks", number)
     if await target.exists(mark) and await has_object_lock(repository):
         try:
