@@ -43,7 +43,7 @@ async def _load_drills(view: View) -> Values:
 
 
 def drill_graph(runs: Mapping[str, Sequence[Any]], figure: str) -> Graph:
-    """Draws one figure of every run, with a line for each scenario."""
+    """Graphs one measurement of the drill runs, such as `rto_seconds`, with a line for each scenario."""
     seen = {
         name: {run.began_unix_ms // 1_000: get_optional_field(run, figure) for run in history}
         for name, history in runs.items()
@@ -61,7 +61,7 @@ async def _load_backups(view: View) -> Values:
     return {"found": listing, "shown": paginate(view, listing.backups[::-1])}
 
 
-async def _report(view: View) -> Values:
+async def _load_report(view: View) -> Values:
     report = await view.look("Drills/GetDrillReport", drill=view.arguments["drill"])
     return {"report": json.loads(report.content)}
 
@@ -99,7 +99,7 @@ PAGES = (
         path="/ui/backups/drills/{drill}",
         title="Drill {drill}",
         template="drill.html",
-        load=_report,
+        load=_load_report,
         transfers=(
             TransferRoute(
                 method="GET", path="/ui/backups/drills/{drill}/report", query=("format",), handle=_download_report

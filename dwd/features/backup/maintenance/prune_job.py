@@ -103,12 +103,12 @@ class PruneKind:
             await scan.mark_unfinished([path for files in unfinished for path in files])
             _require_intact(scan, pruning)
             await _require_held_readable(repository)
-            await self._withdraw(job, repository, scan, pruning)
+            await self._retire_backups(job, repository, scan, pruning)
             await repo_lock.forget_pending(dr, name, job, set(claims.pending) - pending)
         except DwError as error:
             await repo_lock.release_exclusive(dr, name, job)
             if not error.retryable:
-                await self._record(job, started, Outcome.FAILED, error.message)
+                await self._record_result(job, started, Outcome.FAILED, error.message)
             raise
         if not await repo_lock.release_exclusive(dr, name, job):
             raise Busy(
@@ -116,11 +116,11 @@ class PruneKind:
                 f"repository {name} was used by another operation in the meantime",
                 hint="try again",
             )
-        summary = await _sweep(job, repository, scan)
+        summary = await _delete_unused_files(job, repository, scan)
         await sweep_markers(repository)
         await repository.reserve_space()
         _log.info("repository pruned", repo=name, backups=list(pruning.remove), files=summary)
-        await self._record(job, started, Outcome.SUCCESSFUL, summary)
+        await self._record_result(job, started, Outcome.SUCCESSFUL, summary)
         await catch_up_locks(dr, name, repository)
         job.conclude(summary)
 
@@ -153,7 +153,7 @@ class PruneKind:
             return ()
         return (f"some retained data has not been verified yet; run `dwctl backup verify {name} --depth content`",)
 
-    async def _record(self, job: RunningJob, started_unix_ms: int, outcome: Outcome, summary: str) -> None:
+    async def _record_result(self, job: RunningJob, started_unix_ms: int, outcome: Outcome, summary: str) -> None:
         now = self._dr.clock.unix_ms()
         verdict = VerifyResult(
             outcome=outcome, job=job.id, started_unix_ms=started_unix_ms, ended_unix_ms=now, summary=summary
@@ -181,28 +181,30 @@ class PruneKind:
                 await job.report(blocker=error.message)
             await job.wait(WAIT_SECONDS)
 
-    async def _withdraw(self, job: RunningJob, repository: Repository, scan: RepoScan, pruning: PrunePlan) -> None:
+    async def _retire_backups(
+        self, job: RunningJob, repository: Repository, scan: RepoScan, pruning: PrunePlan
+    ) -> None:
         """Writes the removal markers. If the target is too full even without its reserve, deletes files first."""
         dr, name = self._dr, job.arguments["repo"]
         await repository.check_owner(dr.cluster)
         what = Withdrawal(remove=pruning.remove, end=pruning.end)
         if (owed := (await repo_lock.claims(dr, name)).owed) is None:
             try:
-                return await self._write(job, repository, scan, what)
+                return await self._write_markers(job, repository, scan, what)
             except NoSpace as error:
                 if not is_full(error):
                     raise
         await repository.release_reserve()
-        if not await _try_to_withdraw(job, repository, what):
+        if not await _try_write_markers(job, repository, what):
             await repo_lock.defer_withdrawal(dr, name, job, replace(what, packs=owed.packs if owed else ()))
-            await _withdraw_by_deleting(job, repository, scan, what)
+            await _retire_by_deleting(job, repository, scan, what)
         await _delete(job, repository, owed.packs if owed else ())
         async for files in batches(scan.unused_files()):
             if swept := [file.path for file in files if _is_prunable(file.path)]:
                 await repo_lock.defer_withdrawal(dr, name, job, replace(what, packs=tuple(filter(_is_pack, swept))))
                 await _delete(job, repository, swept)
         try:
-            await self._write(job, repository, scan, what, deleted=True)
+            await self._write_markers(job, repository, scan, what, deleted=True)
         except NoSpace as error:
             if not is_full(error):
                 raise
@@ -212,7 +214,7 @@ class PruneKind:
             ) from error
         return await repo_lock.defer_withdrawal(dr, name, job, None)
 
-    async def _write(
+    async def _write_markers(
         self, job: RunningJob, repository: Repository, scan: RepoScan, what: Withdrawal, *, deleted: bool = False
     ) -> None:
         """Writes the removal markers, marks unused packs, and starts a new generation of file names.
@@ -220,7 +222,7 @@ class PruneKind:
         `deleted` means that most unused files are already gone and need no mark.
         """
 
-        async def condemn(pack: str) -> None:
+        async def mark_for_deletion(pack: str) -> None:
             if not deleted or await repository.target.exists(pack):
                 await repository.mark_unusable(pack)
 
@@ -229,19 +231,19 @@ class PruneKind:
         async for files in batches(scan.unused_files()):
             swept = [file.path for file in files if _is_prunable(file.path)]
             doomed |= bool(swept)
-            await process_in_batches(list(filter(_is_pack, swept)), condemn, job.report)
+            await process_in_batches(list(filter(_is_pack, swept)), mark_for_deletion, job.report)
         if doomed:
             await repository.start_generation(self._dr.cluster)
 
 
-async def _try_to_withdraw(job: RunningJob, repository: Repository, what: Withdrawal) -> bool:
+async def _try_write_markers(job: RunningJob, repository: Repository, what: Withdrawal) -> bool:
     with suppress(NoSpace):
         await write_removal_markers(repository, what, lambda: job.report(flush=True))
         return True
     return False
 
 
-async def _withdraw_by_deleting(job: RunningJob, repository: Repository, scan: RepoScan, what: Withdrawal) -> None:
+async def _retire_by_deleting(job: RunningJob, repository: Repository, scan: RepoScan, what: Withdrawal) -> None:
     """Deletes retired manifests and segments first, so that no listed backup is left without its files."""
     for number in what.remove:
         await job.report(flush=True)
@@ -253,12 +255,12 @@ async def _withdraw_by_deleting(job: RunningJob, repository: Repository, scan: R
                 raise DwError(
                     "backup.target_full", message, hint="add space to the target, or allow deletions"
                 ) from error
-    if not await _try_to_withdraw(job, repository, what):
+    if not await _try_write_markers(job, repository, what):
         async for files in batches(scan.unused_files()):
             await _delete(
                 job, repository, [file.path for file in files if isinstance(parse_archive_path(file.path), Segment)]
             )
-        await _try_to_withdraw(job, repository, what)
+        await _try_write_markers(job, repository, what)
 
 
 async def _delete(job: RunningJob, repository: Repository, paths: Sequence[str]) -> None:
@@ -269,7 +271,7 @@ async def _delete(job: RunningJob, repository: Repository, paths: Sequence[str])
     await process_in_batches(paths, delete, job.report)
 
 
-async def _sweep(job: RunningJob, repository: Repository, scan: RepoScan) -> str:
+async def _delete_unused_files(job: RunningJob, repository: Repository, scan: RepoScan) -> str:
     """Deletes unused files and returns a summary. Files that do not belong to the repository are left alone."""
     target, deleted, freed, locked = repository.target, 0, 0, 0
     await job.report(total=(await scan.total(needed=False))[1])

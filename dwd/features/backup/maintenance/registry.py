@@ -37,7 +37,7 @@ from dwd.meta.core.control.records.commands import ABSENT
 
 REPOS_MAX = 64
 Probe = Callable[[str, str], Awaitable[None]]
-"""Has every other node call `check_directory` with a location and a file."""
+"""A callback that makes every other node run `check_directory` with a location and a file."""
 
 
 @frozen
@@ -55,7 +55,7 @@ class RepoSpec:
 
 
 async def add_repo(dr: DrContext, spec: RepoSpec, probe: Probe | None = None) -> Repository:
-    """Makes or attaches a repository. One that is attached already may be attached again, to take it over.
+    """Creates a repository or attaches an existing one. An attached repository may be attached again to take it over.
 
     Raises InvalidArgument, AlreadyExists, Busy, and what opening or creating a repository raises.
     """
@@ -95,9 +95,10 @@ async def add_repo(dr: DrContext, spec: RepoSpec, probe: Probe | None = None) ->
 
 
 async def record_archive_ends(dr: DrContext, name: str, repository: Repository) -> list[tuple[Manifest, Stamp]]:
-    """Records and returns where the archive ends after each writer's last backups. Raises Busy during a prune.
+    """Records and returns where the archive ends after the last backup of each cluster and policy.
 
-    A later end marker is recorded instead, because this cluster's markers are about to replace it.
+    If the repository's end marker is later than that end, the marker's stamp is recorded instead. This cluster is about
+    to replace that marker with its own. Raises Busy during a prune.
     """
     ends, marked = [], await read_end_markers(repository)
     async with repo_lock.repo_lease(dr, name, f"take-over@{dr.node}") as lease:
@@ -149,7 +150,11 @@ async def check_remote_unused(dr: DrContext, remote: str) -> None:
 
 
 async def check_directory(dr: DrContext, location: str, file: str = "") -> None:
-    """Raises InvalidArgument if a directory overlaps one of this node's own, or does not hold the file here."""
+    """Checks that this node can use a directory as a repository.
+
+    Raises InvalidArgument if the directory overlaps the node's own directories, or if this node cannot see `file` in
+    it.
+    """
     place, *own = await asyncio.to_thread(lambda: [path.resolve() for path in (Path(location), *dr.own_directories)])
     for directory in own:
         if place.is_relative_to(directory) or directory.is_relative_to(place):

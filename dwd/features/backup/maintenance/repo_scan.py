@@ -49,7 +49,7 @@ class ScannedFile:
     users: str
 
     def finding(self, error: DwError) -> str:
-        """Returns a line that says what is wrong with it, and what that affects."""
+        """Returns the error's message together with the backups that need this file."""
         return f"{error.message} (needed by {self.users})"
 
 
@@ -111,10 +111,10 @@ class RepoScan:
         return chain
 
     async def chain(self, written: Mapping[int, str]) -> Chain:
-        """Reads the manifests. `written` has the digests that the cluster recorded for some numbers."""
+        """Reads and checks the manifests. `written` maps backup numbers to the digests that the cluster recorded."""
         chain = await read_chain(self._repository, newest=max(written, default=0))
         for error in chain.damage:
-            self._note(error)
+            self._record_finding(error)
         for manifest in chain.manifests:
             if manifest.number in written:
                 await self._tick()
@@ -126,10 +126,10 @@ class RepoScan:
     async def mark(
         self, manifests: Sequence[Manifest], shipped: Mapping[str, int], ending: Collection[int] = ()
     ) -> None:
-        """Marks the files that backups need, and their archives unless `ending`. A second call reads only new files.
+        """Marks the files that the backups and their archives need. A second call reads only new files.
 
-        `shipped` has the stamps that the cluster recorded for the folders of some archives.
-        Manifests and end markers have the others.
+        The archives of backups in `ending` are skipped. `shipped` maps archive folders to the end stamps that the
+        cluster recorded. The ends of other archives come from manifests and end markers.
         """
         archives: dict[str, list[Manifest]] = {}
         promised, marked = dict(shipped), await read_end_markers(self._repository)
@@ -145,16 +145,19 @@ class RepoScan:
             while len(bases) > 1 and bases[0].number in self._walked:
                 del bases[0]
             for base, until in zip(bases, [*(backup.cut for backup in bases[1:]), FOR_EVER], strict=True):
-                await self._walk(base, until, min(until, promised.get(folder, 0)))
+                await self._mark_segments(base, until, min(until, promised.get(folder, 0)))
             await self._mark_rest(bases)
 
     def would_need(self, path: str) -> bool:
-        """Returns whether a segment of that name belongs to an archive of the last `mark`."""
+        """Returns whether a segment at `path` would belong to an archive that the last `mark` call kept."""
         entry = parse_archive_path(path)
         return entry is not None and any(is_needed_after(entry, base) for base in self._oldest)
 
     async def mark_unfinished(self, files: Iterable[str]) -> None:
-        """Marks what unfinished runs and shipments have saved, after `list_target`. They detect damage themselves."""
+        """Marks the files of unfinished backups and archive uploads as needed. Call it after `list_target`.
+
+        Damage to these files is ignored, because their writers detect it themselves.
+        """
         for path in files:
             paths = [path]
             if path.startswith("trees/"):
@@ -169,17 +172,17 @@ class RepoScan:
 
     async def list_archive(self) -> None:
         """Does the slowest part of `list_target` in advance. Files archived later never count as unused."""
-        await self._list("archive/")
+        await self._list_folder("archive/")
         self._archive_listed = True
 
     async def list_target(self) -> None:
         """Lists the target, and records each needed file that is missing."""
         target = self._repository.target
         for folder in _BESIDE_ARCHIVE if self._archive_listed else ("",):
-            await self._list(folder)
+            await self._list_folder(folder)
         async for file in self._select_files("size IS NULL" + " AND path NOT GLOB 'archive/*'" * self._archive_listed):
             error = make_unlisted_error(file.path) if await target.exists(file.path) else make_missing_error(file.path)
-            self._note(error, file.finding(error))
+            self._record_finding(error, file.finding(error))
 
     async def recheck_damaged_files(self) -> None:
         """Records the needed files that a content verification found damaged, unless they have been rewritten."""
@@ -192,7 +195,7 @@ class RepoScan:
         try:
             await check_file(self._repository, file.path)
         except (Corrupt, VersionRefused) as error:
-            self._note(error, file.finding(error))
+            self._record_finding(error, file.finding(error))
 
     def needed_files(self, after: str = "") -> AsyncIterator[ScannedFile]:
         """Yields the needed files that exist, in order."""
@@ -211,7 +214,7 @@ class RepoScan:
         rows = await self._run("SELECT count(size), total(size) FROM files WHERE (first NOT NULL) = ?", [(needed,)])
         return rows[0][0], int(rows[0][1])
 
-    async def _list(self, folder: str) -> None:
+    async def _list_folder(self, folder: str) -> None:
         statement = "INSERT INTO files VALUES (?1, ?2, ?2, ?3) ON CONFLICT DO UPDATE SET size = ?3"
         async for files in batches(self._repository.target.files(folder)):
             rows = []
@@ -223,14 +226,17 @@ class RepoScan:
             await self._run(statement, rows)
 
     async def _is_ended(self, manifest: Manifest) -> bool:
-        """Trusts only an authenticated file, because anyone who can write to the target can create that name."""
+        """Returns whether a prune has ended the archive that follows this backup.
+
+        The marker file must authenticate, because anyone who can write to the target can create a file of that name.
+        """
         with self._recording_damage():
             if await is_ended(self._repository, manifest):
                 _ = await self._repository.load(numbered_path("ended", manifest.number))
                 return True
         return False
 
-    async def _walk(self, base: Manifest, until: Stamp, promised: int) -> None:
+    async def _mark_segments(self, base: Manifest, until: Stamp, promised: int) -> None:
         user, whole = f"the archive after {base.id}", True
         for start in base.positions:
             walk = SegmentWalk(self._repository, base, start)
@@ -241,7 +247,7 @@ class RepoScan:
                 hole = walk.hole or make_missing_error(
                     f"{shard_folder(base.policy, base.hold, start.shard)}{promised:016x}-*"
                 )
-                self._note(hole, f"{hole.message} (needed by {user})")
+                self._record_finding(hole, f"{hole.message} (needed by {user})")
         if whole:
             self._walked.add(base.number)
 
@@ -258,10 +264,10 @@ class RepoScan:
                 for entry in entries:
                     if isinstance(entry, ControlEntry):
                         if entry.previous > seen:
-                            self._note(make_missing_error(f"{control}{entry.previous:016x}-*"))
+                            self._record_finding(make_missing_error(f"{control}{entry.previous:016x}-*"))
                         seen = entry.stamp
         if (named := self._named.get(archive, 0)) > seen:
-            self._note(make_missing_error(f"{control}{named:016x}-*"))
+            self._record_finding(make_missing_error(f"{control}{named:016x}-*"))
 
     async def _mark(self, needers: Sequence[Manifest | Segment | ControlEntry], user: str) -> None:
         repository, parameters = self._repository, [(source.path,) for source in needers]
@@ -276,7 +282,7 @@ class RepoScan:
                     await (self._list_segment_files(what) if isinstance(what, Segment) else files_of(repository, what))
                 )
             except (Corrupt, VersionRefused) as error:
-                self._note(error, f"{error.message} (needed by {user})")
+                self._record_finding(error, f"{error.message} (needed by {user})")
                 paths.update([what.path, what.tree, what.control] if isinstance(what, Manifest) else [what.path])
 
         await process_in_batches([source for source in needers if source.path not in known], read, self._tick)
@@ -308,9 +314,9 @@ class RepoScan:
         try:
             yield
         except (Corrupt, VersionRefused) as error:
-            self._note(error)
+            self._record_finding(error)
 
-    def _note(self, error: DwError, line: str = "") -> None:
+    def _record_finding(self, error: DwError, line: str = "") -> None:
         self.blind |= isinstance(error, VersionRefused) or error.code == "repository.unlisted"
         if len(self.findings) < FINDINGS_MAX:
             self.findings.setdefault(str(error.fields.get("file", "")), line or error.message)

@@ -58,17 +58,17 @@ class BackupVerifyKind:
         self._dr = dr
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to force
-        if arguments.keys() - {"depth", "timeout"} != {"repo"} or _depth(arguments) not in TIMEOUTS:
+        if arguments.keys() - {"depth", "timeout"} != {"repo"} or _get_depth(arguments) not in TIMEOUTS:
             message = f"{self.name} takes repo=NAME, depth=catalogue or depth=content, and optionally timeout=12h"
             raise InvalidArgument(
                 "backup.arguments", message, hint="to verify by restoring, run `dwctl drill run full-restore`"
             )
         repo, _ = await require_repo(self._dr, arguments["repo"]), _timeout_seconds(arguments)
-        line = f"Verify the {_depth(arguments)} of repository {repo.name}."
+        line = f"Verify the {_get_depth(arguments)} of repository {repo.name}."
         return JobPlan(steps=("read the repository",), lines=(line,), unit="bytes")
 
     async def run(self, job: RunningJob) -> None:
-        repo, depth = job.arguments["repo"], _depth(job.arguments)
+        repo, depth = job.arguments["repo"], _get_depth(job.arguments)
         verdict = await _Verification(self._dr, job).verify()
         await require_repo(self._dr, repo)
         await verify_results(self._dr, repo).put(depth, verdict, fence=job.fence)
@@ -83,7 +83,7 @@ class BackupVerifyKind:
             )
 
     async def verify(self, job: RunningJob) -> None:
-        last = await verify_results(self._dr, job.arguments["repo"]).find(_depth(job.arguments))
+        last = await verify_results(self._dr, job.arguments["repo"]).find(_get_depth(job.arguments))
         job.conclude(Outcome.SUCCESSFUL + (f": {last.value.summary}" if last and last.value.job == job.id else ""))
 
     async def cancelled(self, job: RunningJob) -> None:
@@ -101,7 +101,7 @@ class _Verification:
 
     async def verify(self) -> VerifyResult:
         """Runs the verification and returns its result. Retryable errors are raised until the timeout expires."""
-        await self._advance(self._cursor)
+        await self._save_cursor(self._cursor)
         outcome = Outcome.SUCCESSFUL
         try:
             summary = await self._check()
@@ -109,7 +109,7 @@ class _Verification:
             if error.code == FENCED:
                 raise
             if error.retryable and self._dr.clock.unix_ms() < self._due_unix_ms:
-                await self._advance(replace(self._cursor, trouble=error.message[:LINE_CHARACTERS_MAX]))
+                await self._save_cursor(replace(self._cursor, trouble=error.message[:LINE_CHARACTERS_MAX]))
                 raise
             outcome, summary = Outcome.TIMED_OUT if error.retryable else Outcome.FAILED, error.message
         if wrong := len(self._listed) + self._cursor.damaged:
@@ -124,11 +124,11 @@ class _Verification:
         )
 
     async def _check(self) -> str:
-        dr, deep = self._dr, _depth(self._job.arguments) == Depth.CONTENT
-        await self._tick()
+        dr, deep = self._dr, _get_depth(self._job.arguments) == Depth.CONTENT
+        await self._heartbeat_or_time_out()
         await repo_lock.acquire_shared(dr, self._repo, self._job)
         repository = await open_named(dr, self._repo)
-        scan = RepoScan(repository, self._tick)
+        scan = RepoScan(repository, self._heartbeat_or_time_out)
         chain = await scan.scan_all(
             await read_manifest_digests(dr, self._repo), await repo_lock.archive_stamps(dr, self._repo)
         )
@@ -158,7 +158,7 @@ class _Verification:
         owned = not repo.read_only and repository.config.owner == self._dr.cluster
         condemned = {file.path async for file in scan.marked_files()}
         async for file in scan.needed_files(self._cursor.after):
-            await self._tick()
+            await self._heartbeat_or_time_out()
             cursor = self._cursor
             try:
                 await check_file(repository, file.path)
@@ -172,13 +172,15 @@ class _Verification:
             else:
                 if owned and file.path in condemned:
                     await repository.target.delete(CONDEMNED + file.path)
-            await self._advance(replace(cursor, after=file.path, read_bytes=cursor.read_bytes + file.size, trouble=""))
+            await self._save_cursor(
+                replace(cursor, after=file.path, read_bytes=cursor.read_bytes + file.size, trouble="")
+            )
 
-    async def _advance(self, cursor: Cursor) -> None:
+    async def _save_cursor(self, cursor: Cursor) -> None:
         self._cursor = cursor
         await self._job.report(done=cursor.read_bytes, cursor=to_json(cursor))
 
-    async def _tick(self) -> None:
+    async def _heartbeat_or_time_out(self) -> None:
         await self._job.report()
         if self._dr.clock.unix_ms() >= self._due_unix_ms:
             cursor = self._cursor
@@ -186,9 +188,9 @@ class _Verification:
             raise DeadlineExceeded("backup.timed_out", f"timed out {where}; {cursor.trouble}".removesuffix("; "))
 
 
-def _depth(arguments: Mapping[str, str]) -> str:
+def _get_depth(arguments: Mapping[str, str]) -> str:
     return arguments.get("depth", "catalogue")
 
 
 def _timeout_seconds(arguments: Mapping[str, str]) -> int:
-    return parse_duration(arguments.get("timeout") or TIMEOUTS[_depth(arguments)])
+    return parse_duration(arguments.get("timeout") or TIMEOUTS[_get_depth(arguments)])

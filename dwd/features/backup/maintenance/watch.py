@@ -45,7 +45,7 @@ class VerifyWatch:
         self._seen: list[MaintenanceStatus] = []
         _FAILED.watch(lambda: [(float(status.failed), _labels(status)) for status in self._seen])
         _OVERDUE.watch(lambda: [(float(status.overdue), _labels(status)) for status in self._seen])
-        _AGE.watch(self._ages)
+        _AGE.watch(self._measure_ages)
 
     async def work(self) -> Progress:
         dr, seen = self._dr, []
@@ -57,7 +57,7 @@ class VerifyWatch:
         self._seen = seen
         return Progress.IDLE
 
-    def _ages(self) -> metrics.Reading:
+    def _measure_ages(self) -> metrics.Reading:
         now = self._dr.clock.unix_ms()
         return [
             ((now - status.verdict.ended_unix_ms) / 1000, _labels(status)) for status in self._seen if status.verdict

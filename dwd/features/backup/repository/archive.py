@@ -76,7 +76,7 @@ class SegmentWalk:
 
 
 def archive_ends(shipped: Mapping[str, int], policy: str) -> tuple[ArchiveEnd, ...]:
-    """Returns how far the policy's two newest archives go, given the stamps of the folders of all policies."""
+    """Returns where the policy's two newest archives end. `shipped` maps every archive folder to its last stamp."""
     own = sorted((folder.split("/"), stamp) for folder, stamp in shipped.items() if folder.split("/")[1] == policy)
     return tuple(ArchiveEnd(hold=int(names[2], 16), stamp=stamp) for names, stamp in own[-2:])
 
@@ -89,7 +89,10 @@ async def is_ended(repository: Repository, manifest: Manifest) -> bool:
 async def find_archive_end(
     repository: Repository, manifest: Manifest, until: Stamp = FOR_EVER
 ) -> tuple[Stamp, list[Corrupt]]:
-    """Returns the last stamp up to `until` that the archive covers from this manifest on, and the holes that end it."""
+    """Returns the latest stamp, at most `until`, that the archive covers without a gap after this backup.
+
+    Also returns an error for each missing segment that cuts the archive short.
+    """
     if await is_ended(repository, manifest):
         return manifest.cut, []
     walks = [SegmentWalk(repository, manifest, start) for start in manifest.positions]
@@ -119,9 +122,10 @@ async def load_segments(repository: Repository, segments: AsyncIterator[Segment]
 
 
 async def control_paths(repository: Repository, manifest: Manifest, stamp: Stamp, named: Stamp) -> list[str]:
-    """Returns the path of the control state at a stamp, and the next one if any. Raises Corrupt if missing.
+    """Returns the path of the control state snapshot in effect at `stamp`, and that of the next snapshot if any.
 
-    `named` is the newest entry up to the stamp that a segment names.
+    `named` is the stamp of the newest snapshot, up to `stamp`, that a segment references. Raises Corrupt if the
+    snapshot in effect is missing.
     """
     following = []
     folder, path, since = control_folder(manifest.policy, manifest.hold), manifest.control, manifest.cut
