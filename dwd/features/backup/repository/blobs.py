@@ -40,7 +40,7 @@ class _Pack:
 
 
 class BlobWriter:
-    """Takes blobs from several tasks at once. It holds the open pack in memory, and up to UPLOADS_MAX others."""
+    """Packs and uploads blobs from concurrent tasks. Memory holds the open pack and up to UPLOADS_MAX others."""
 
     def __init__(self, repository: Repository, *, refresh: bool) -> None:
         self.written_bytes = 0
@@ -114,7 +114,7 @@ class BlobWriter:
 
         async def check(pack: str) -> None:
             is_usable = present[pack] = await self.is_usable(pack)
-            self._remember(pack, present=is_usable)
+            self._cache_presence(pack, present=is_usable)
 
         unknown = [pack for pack, is_present in present.items() if is_present is None]
         await RequestWindow(least=READS_AT_ONCE, most=READS_AT_ONCE_MAX).run(unknown, check)
@@ -132,13 +132,16 @@ class BlobWriter:
         target = self._repository.target
         return not await target.exists(CONDEMNED + pack) and await target.exists(pack)
 
-    def _remember(self, pack: str, *, present: bool) -> None:
+    def _cache_presence(self, pack: str, *, present: bool) -> None:
         if len(self._present) >= PACKS_REMEMBERED_MAX:
             self._present.clear()
         self._present[pack] = present
 
     async def _upload_next(self) -> None:
-        """Uploads a pack that failed before, or else the open one. If the window is full, it only waits for room."""
+        """Uploads a pack whose upload failed earlier, or else the open pack.
+
+        If the limit of concurrent uploads is reached, it only waits until an upload ends.
+        """
         if sum(pack.is_uploading for pack in self._closed) >= self._window.size:
             _ = await self._upload_ended.wait()
             return
@@ -161,5 +164,5 @@ class BlobWriter:
         path, head = await asyncio.to_thread(pack_head, key, pack.boxes, secrets.token_bytes(SALT_BYTES))
         _ = await self._repository.target.put(path, [head, *pack.boxes.values()])
         await self._repository.index.note(await asyncio.to_thread(read_pack_table, key, path, head))
-        self._remember(path, present=True)
+        self._cache_presence(path, present=True)
         self.written_bytes += len(head) + pack.size

@@ -3,7 +3,7 @@
 Invariant: every number up to the newest has a manifest or a stub. Where both exist, the stub counts.
 Hazard: the loss of the newest manifests leaves a valid chain. Only a record kept elsewhere shows it.
 
-End markers say how far each policy's archive was written, so that a lost end shows without the cluster.
+End markers say how far each policy's archive was written, so that truncation is detectable without the cluster.
 
     reached/POLICY/HOLD-STAMP   sealed and empty; the highest of a policy counts
 
@@ -79,7 +79,10 @@ async def read_link(repository: Repository, path: str) -> tuple[Manifest | Stub,
 
 
 async def append(repository: Repository, draft: Manifest, known: int = 0) -> Manifest:
-    """Writes a manifest under the next number. Returns the existing one if its policy, hold and cut are the same."""
+    """Writes a manifest under the next free number, and returns it.
+
+    If a manifest with the same policy, archive (`hold`) and timestamp (`cut`) exists, returns that manifest instead.
+    """
     for _ in range(TRIES_MAX):
         paths, _damage = await _find_paths(repository, known)
         newest, previous = max(paths, default=0), ""

@@ -38,7 +38,7 @@ class Identity:
         return _format_key(_PUBLIC, X25519PrivateKey.from_private_bytes(self.secret).public_key().public_bytes_raw())
 
     def text(self) -> str:
-        """Returns the content of its file."""
+        """Returns the content of this identity's file."""
         lines = [f"# recipient: {self.recipient}", _format_key(_SECRET, self.secret), *(f"pin {p}" for p in self.pins)]
         return "\n".join(lines) + "\n"
 
@@ -77,7 +77,7 @@ def wrap(recipient: str, secret: bytes) -> bytes:
     try:
         return _SUITE.encrypt(secret, public, info=_INFO)
     except ValueError:
-        raise _malformed("recipient") from None
+        raise _make_malformed_error("recipient") from None
 
 
 def _format_key(prefix: str, key: bytes) -> str:
@@ -88,12 +88,12 @@ def _parse_key(prefix: str, text: str, what: str) -> bytes:
     try:
         key = bytes.fromhex(text.removeprefix(prefix))[:32]
     except ValueError:
-        raise _malformed(what) from None
+        raise _make_malformed_error(what) from None
     if _format_key(prefix, key) != text:
-        raise _malformed(what)
+        raise _make_malformed_error(what)
     return key
 
 
-def _malformed(what: str) -> InvalidArgument:
+def _make_malformed_error(what: str) -> InvalidArgument:
     hint = "run `dwctl backup keygen FILE` to create an identity and print its recipient"
     return InvalidArgument(f"repository.bad_{what}", f"invalid or mistyped {what}", hint=hint)

@@ -21,7 +21,10 @@ from dwd.features.backup.repository.repository import Repository
 
 
 async def files_of(repository: Repository, what: Manifest | Segment | ControlEntry) -> list[str]:
-    """Returns the paths that a manifest or archive entry needs, with its own last. It reads no page."""
+    """Returns the paths of the files that a manifest or archive entry needs, without reading any page.
+
+    The path of the manifest or entry itself comes last.
+    """
     if isinstance(what, Manifest):
         tree = await Reader(repository).tree(what)
         return [*tree.packs, *(page.path for page in tree.pages), what.tree, what.control, what.path]

@@ -17,11 +17,11 @@ _KEY = itemgetter(0)
 async def merge_changes(rows: list[Row], changes: Spool, after: bytes, last: bytes) -> AsyncIterator[list[Row]]:
     """Yields batches of rows with the changes applied, for the sort keys above `after` and up to `last`."""
     while batch := await changes.batch(after, last):
-        yield await asyncio.to_thread(apply_row_changes, _between(rows, after, batch[-1][0]), batch)
+        yield await asyncio.to_thread(apply_row_changes, _slice_rows(rows, after, batch[-1][0]), batch)
         after = batch[-1][0]
-    if rest := _between(rows, after, last):
+    if rest := _slice_rows(rows, after, last):
         yield rest
 
 
-def _between(rows: list[Row], after: bytes, last: bytes) -> list[Row]:
+def _slice_rows(rows: list[Row], after: bytes, last: bytes) -> list[Row]:
     return rows[bisect_right(rows, after, key=_KEY) : bisect_right(rows, last, key=_KEY)]

@@ -100,9 +100,11 @@ class Reader:
         """Returns the state at a backup's cut, or at a later stamp. Raises NotFound repository.not_covered, Corrupt."""
         stamp = manifest.cut if stamp is None else stamp
         if stamp < manifest.cut or (stamp > manifest.cut and not manifest.positions):
-            raise _not_covered(f"backup {manifest.id} was taken at {_format_stamp(manifest.cut)}")
+            raise _make_not_covered_error(f"backup {manifest.id} was taken at {_format_stamp(manifest.cut)}")
         if stamp > manifest.cut and await is_ended(self.repository, manifest):
-            raise _not_covered(f"the changes after backup {manifest.id} ({_format_stamp(manifest.cut)}) were pruned")
+            raise _make_not_covered_error(
+                f"the changes after backup {manifest.id} ({_format_stamp(manifest.cut)}) were pruned"
+            )
         tree, changes = await self.tree(manifest), Spool(self.repository.scratch)
         packs, control, named = set(tree.packs), [manifest.control], Stamp(0)
         if stamp > manifest.cut:
@@ -116,7 +118,7 @@ class Reader:
                     await changes.put(row for row in rows if manifest.cut < row[0] <= stamp)
                 if walk.covered < stamp:
                     whose = f" of shard {start.shard}" if start.shard else ""
-                    raise walk.hole or _not_covered(
+                    raise walk.hole or _make_not_covered_error(
                         f"the archive{whose} ends at {_format_stamp(walk.covered)}", _END_HINT
                     )
             control = await control_paths(self.repository, manifest, stamp, named)
@@ -145,10 +147,13 @@ class Reader:
                 end, holes = await find_archive_end(self.repository, manifest, stamp)
                 if end < stamp and stamp_ms(end) == stamp_ms(stamp) and not holes:
                     return await self.view(manifest, end)
-        raise next(iter([*errors, *chain.damage]), _not_covered("no backup of this scope is old enough"))
+        raise next(iter([*errors, *chain.damage]), _make_not_covered_error("no backup of this scope is old enough"))
 
     async def latest(self, *, policy: str = "", scope: Scope | None = None) -> tuple[Manifest, Stamp]:
-        """Returns the newest state. Raises NotFound, and Corrupt if damage may hide a newer one."""
+        """Returns the manifest and stamp of the newest restorable state.
+
+        Raises NotFound, and Corrupt if damage may hide a newer state.
+        """
         chain = await read_chain(self.repository, stubs=False)
         candidates = _newest_per_policy(_select_widest(chain.manifests, policy, scope))
         sound, newest = (
@@ -170,7 +175,9 @@ class Reader:
 
 
 async def named_key_states(reader: Reader, manifest: Manifest) -> dict[str, Standing]:
-    """Returns the last state that any writer and policy has saved of each named key. A later writer may lack keys.
+    """Returns the most recently saved state of each named key.
+
+    It reads the backups of every cluster and policy, because a cluster that wrote later may lack some keys.
 
     Raises NotFound, Corrupt and VersionRefused for the policy of this backup.
     """
@@ -203,7 +210,7 @@ def _newest_per_policy(manifests: Sequence[Manifest]) -> list[Manifest]:
     return sorted({backup.policy: backup for backup in manifests}.values(), key=lambda backup: -backup.cut)
 
 
-def _not_covered(why: str, hint: str = _HINT) -> NotFound:
+def _make_not_covered_error(why: str, hint: str = _HINT) -> NotFound:
     return NotFound("repository.not_covered", f"cannot restore to that time: {why}", hint=hint)
 
 

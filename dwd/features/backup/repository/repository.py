@@ -100,14 +100,14 @@ class Repository:
             raise SafetyRefused("repository.not_owner", message, hint=hint, file=config.path)
 
     async def take_over(self, cluster: str) -> None:
-        """Makes this cluster the writer. The former one is refused from its next manifest or segment on."""
+        """Makes this cluster the repository's writer. The previous writer's next manifest or segment is refused."""
         config = await self.reload()
         if config.owner != cluster:
             try:
-                await self._configure(replace(config, owner=cluster))
+                await self._write_next_config(replace(config, owner=cluster))
             except NoSpace:  # only the owner can prune
                 await self.release_reserve()
-                await self._configure(replace(config, owner=cluster))
+                await self._write_next_config(replace(config, owner=cluster))
 
     async def reserve_space(self) -> None:
         """Reserves space, if there is any, for the small files that a prune or takeover writes."""
@@ -124,14 +124,14 @@ class Repository:
     async def start_generation(self, cluster: str) -> None:
         """Starts a generation in which content-addressed files get new names. Raises as `check_owner`, and Conflict."""
         await self.check_owner(cluster)
-        await self._configure(self.config)
+        await self._write_next_config(self.config)
 
     async def add_recipient(self, recipient: str, *, escrow: bool = False) -> None:
         """Lets one more identity open all backups, the earlier ones too."""
         config = await self.reload()
         others = [entry for entry in config.recipients if entry.recipient != recipient]
         added = Recipient(recipient=recipient, escrow=escrow, wrapped=wrap(recipient, self.key.secret))
-        await self._configure(replace(config, recipients=(*others, added)))
+        await self._write_next_config(replace(config, recipients=(*others, added)))
 
     async def remove_recipient(self, recipient: str) -> None:
         """Takes a recipient off the list. This revokes nothing: the key stays, and older generations still wrap it."""
@@ -139,7 +139,7 @@ class Repository:
         others = tuple(entry for entry in config.recipients if entry.recipient != recipient)
         if others == config.recipients:
             raise NotFound("repository.no_such_recipient", "the repository has no such recipient")
-        await self._configure(replace(config, recipients=others))
+        await self._write_next_config(replace(config, recipients=others))
 
     async def load(self, path: str) -> bytes:
         """Reads and decrypts a file."""
@@ -175,7 +175,7 @@ class Repository:
     async def rows(self, page: str) -> list[Row]:
         return await asyncio.to_thread(decode_page, await self.load(page))
 
-    async def _configure(self, changed: Config) -> None:
+    async def _write_next_config(self, changed: Config) -> None:
         config = replace(changed, generation=changed.generation + 1)
         if not await _put_config(self.target, self.key, config):
             raise Conflict("repository.changed", f"another writer created {config.path} concurrently", hint="try again")
@@ -206,7 +206,7 @@ async def create_repository(
     await require_empty(target)
     await _check_capabilities(target, lock_days)
     if not await _put_config(target, key, config):
-        raise _location_taken()
+        raise _make_not_empty_error()
     return Repository(target, key, config, scratch)
 
 
@@ -214,10 +214,10 @@ async def require_empty(target: Target) -> None:
     """Raises AlreadyExists unless a repository can be created there."""
     async for file in target.files():
         if not file.path.startswith("partial/"):
-            raise _location_taken()
+            raise _make_not_empty_error()
 
 
-def _location_taken() -> AlreadyExists:
+def _make_not_empty_error() -> AlreadyExists:
     hint = "choose an empty location, or open the existing repository with one of its identities"
     return AlreadyExists("repository.exists", "the location is not empty", hint=hint)
 
@@ -333,12 +333,12 @@ class Index:
             except (Corrupt, VersionRefused) as error:
                 damage.append(error)
 
-        def unknown(db: apsw.Connection) -> list[str]:
+        def list_unindexed(db: apsw.Connection) -> list[str]:
             return [pack for pack in packs if not db.execute("SELECT 1 FROM packs WHERE pack=?", (pack,)).fetchall()]
 
         if packs:
             window = RequestWindow(least=READS_AT_ONCE, most=READS_AT_ONCE_MAX)
-            await window.run(await self._database.run(unknown), read)
+            await window.run(await self._database.run(list_unindexed), read)
         return damage
 
     async def refresh(self) -> None:

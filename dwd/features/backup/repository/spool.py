@@ -77,7 +77,7 @@ class Spool:
         self._used: apsw.Connection | None = None
 
     async def put(self, rows: Iterable[tuple[int, Row]]) -> None:
-        """Takes rows with their stamps, and iterates over them in a thread. Among equal stamps the later row wins."""
+        """Stores (stamp, row) pairs, iterating over them in a thread. Among equal stamps the later row wins."""
         statement = "INSERT INTO rows VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET stamp=?2, row=?3 WHERE stamp<=?2"
         values = ((key, stamp, self._encrypt(row)) for stamp, (key, row) in rows)
         _ = await self._database.run(

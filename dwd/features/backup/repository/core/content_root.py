@@ -19,7 +19,7 @@ EMPTY_ROOT = "0" * 64
 
 
 def content_root(versions: Iterable[SavedVersion], start: str = EMPTY_ROOT) -> str:
-    """Returns the root of these versions together with those whose root is `start`."""
+    """Adds the digests of these versions to the running sum `start`, and returns the new sum."""
     return sum_of_roots((start, sum_of_roots(map(_digest, versions))))
 
 

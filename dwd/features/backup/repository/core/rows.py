@@ -48,7 +48,7 @@ def sort_prefix(bucket: str, prefix: str) -> bytes:
 
 
 def sort_key(name: VersionName) -> bytes:
-    """Returns the name as bytes."""
+    """Encodes a version's name as bytes that sort in the same order as the names."""
     return sort_prefix(name.bucket, name.key) + b"\0\0" + name.version.to_bytes(8)
 
 
@@ -60,7 +60,7 @@ def name_of(key: bytes) -> VersionName:
 
 
 def encode_row(version: SavedVersion | None) -> bytes:
-    """Returns all of a version but its name."""
+    """Encodes all fields of a version except its name. None, meaning a removed version, becomes empty bytes."""
     if version is None:
         return b""
     content, lock = version.content, version.content.lock
