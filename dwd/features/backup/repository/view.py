@@ -63,7 +63,7 @@ class View:
     ) -> AsyncIterator[SavedVersion]:
         """Yields the versions in a scope in the order of their names, beginning after `after`."""
         start = sort_prefix(scope.bucket, scope.prefix) if scope.bucket else b""
-        async for batch in self._batches(max(start, b"" if after is None else sort_key(after)), start + END):
+        async for batch in self._iter_batches(max(start, b"" if after is None else sort_key(after)), start + END):
             for version in batch:
                 if scope.covers(version.name.bucket, version.name.key):
                     yield version
@@ -71,14 +71,16 @@ class View:
     async def versions_of(self, bucket: str, key: str) -> AsyncIterator[SavedVersion]:
         """Yields the versions of one key in the order of their names."""
         start = sort_prefix(bucket, key) + b"\0\0"
-        async for batch in self._batches(start, start + END * 8):
+        async for batch in self._iter_batches(start, start + END * 8):
             for version in batch:
                 yield version
 
     async def content_root(self) -> str:
-        """Computes the root from the rows. At the cut of a manifest it equals the manifest's."""
+        """Computes the digest of all versions in the view. At a backup's own timestamp, it equals the manifest's
+        digest.
+        """
         root = EMPTY_ROOT
-        async for batch in self._batches(b"", END):
+        async for batch in self._iter_batches(b"", END):
             root = await asyncio.to_thread(content_root, batch, root)
         return root
 
@@ -121,16 +123,16 @@ class View:
             )
         return data
 
-    async def _batches(self, after: bytes, last: bytes) -> AsyncIterator[list[SavedVersion]]:
+    async def _iter_batches(self, after: bytes, last: bytes) -> AsyncIterator[list[SavedVersion]]:
         index = bisect_right(self._pages, after, key=lambda page: page.last)
         while after < last:
             page = self._pages[index] if index < len(self._pages) and self._pages[index].first <= last else None
-            rows, end = ([], last) if page is None else (await self._rows(page), min(last, page.last))
+            rows, end = ([], last) if page is None else (await self._load_rows(page), min(last, page.last))
             async for batch in merge_changes(rows, self._changes, after, end):
                 yield await asyncio.to_thread(_decode_rows, batch)
             after, index = end, index + 1
 
-    async def _rows(self, page: Page) -> list[Row]:
+    async def _load_rows(self, page: Page) -> list[Row]:
         rows = self._kept[page.path] = self._kept.pop(page.path, []) or await self._repository.rows(page.path)
         if len(self._kept) > PAGES_KEPT_MAX:
             del self._kept[next(iter(self._kept))]

@@ -1,7 +1,7 @@
 """Writes backups and the archive.
 
     writer = await open_writer(repository, cluster)
-    for blob in await writer.blobs.lacking(names):
+    for blob in await writer.blobs.find_missing(names):
         await writer.blobs.put(blob, data)
     draft = writer.draft(tree)            # "" for a base, `manifest.tree`, or what `save` returned before a crash
     await draft.add(versions)             # or draft.apply(changes)

@@ -1,6 +1,6 @@
 """Remembers restores that have not finished, so that starting one again revives nothing that clients deleted.
 
-A job's own change tracker ends with the job. All attempts at one restore share a second one, which notes only
+A job's own change tracker ends with the job. All attempts at one restore share a second tracker for
 deletions. It ends when that restore finishes, or KEPT_DAYS after the last attempt.
 
 Invariant: the first attempt is marked as `untracked` before that tracker is closed early, so nobody relies on it.
@@ -47,7 +47,7 @@ class Attempt:
     swept: bool = False
     """The job has ended, and the rows of its own change tracker are deleted."""
     untracked: str = ""
-    """Why the deletions are no longer known."""
+    """Why client deletions are no longer tracked, or an empty string while they are."""
 
 
 def shards_of(dr: DrContext, spec: RestoreSpec) -> tuple[GroupId, ...]:
@@ -131,7 +131,7 @@ async def end_all(dr: DrContext) -> None:
 
 
 class AttemptSweeper:
-    """The worker that bounds what shards keep for restores which nobody has started again."""
+    """A worker that limits the change tracking that shards keep for unfinished restores that nobody has retried."""
 
     name = "restore.sweep"
     idle_seconds = 60.0

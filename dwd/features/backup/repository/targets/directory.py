@@ -28,7 +28,7 @@ from dwd.runtime.silence import limit_inactivity, note_progress
 from dwd.runtime.system_errors import translate_os_error
 
 CALL_SECONDS = 120.0
-"""The time for a call, or for each STEP_BYTES of it."""
+"""The timeout of a call. It restarts after each STEP_BYTES that the call transfers."""
 STEP_BYTES = 1 * MIB
 FAST_STEP_SECONDS = 0.5
 NAMES_AT_ONCE = 50_000
@@ -90,13 +90,13 @@ class DirectoryTarget:
         return False
 
     async def retain(self, path: str, until_unix_ms: int) -> None:  # noqa: ARG002 - no time can be promised
-        raise _no_lock(path)
+        raise _make_no_lock_error(path)
 
     async def hold(self, path: str, *, held: bool) -> None:  # noqa: ARG002 - neither can be done
-        raise _no_lock(path)
+        raise _make_no_lock_error(path)
 
     async def _list_paths(self, folder: str, after: str, done: str) -> list[str]:
-        """Returns the folder's next entries after `done`. Those of folders end with a slash."""
+        """Returns the paths of the folder's next entries after `done`. Paths of subfolders end with a slash."""
 
         def is_wanted(path: str) -> bool:
             leads_on = path > after or (path.endswith("/") and after.startswith(path))
@@ -129,7 +129,7 @@ class DirectoryTarget:
         file = self.root / path
         try:
             async with limit_inactivity(CALL_SECONDS):
-                return await asyncio.to_thread(self._while_mounted, work, file)
+                return await asyncio.to_thread(self._run_while_mounted, work, file)
         except TimeoutError:
             raise OutcomeUnknown("repository.timeout", f"timed out {doing} {file}", hint="check the mount") from None
         except OSError as error:
@@ -137,7 +137,7 @@ class DirectoryTarget:
             failure.fields["file"] = path
             raise failure from error
 
-    def _while_mounted(self, work: Callable[[Path], A], file: Path) -> A:
+    def _run_while_mounted(self, work: Callable[[Path], A], file: Path) -> A:
         self._require_mounted()
         try:
             return work(file)
@@ -151,7 +151,7 @@ class DirectoryTarget:
             )
 
 
-def _no_lock(path: str) -> InvalidArgument:
+def _make_no_lock_error(path: str) -> InvalidArgument:
     hint = "use a bucket with object lock"
     return InvalidArgument(
         "repository.no_lock", "a directory target does not support object lock", hint=hint, file=path
@@ -186,7 +186,10 @@ def _read_in_steps(stream: BinaryIO, length: int) -> bytes:
 
 
 def _write_in_steps(stream: BinaryIO, pieces: Sequence[bytes]) -> None:
-    """Syncs each step until one is fast. A mount behind a slow link shows no progress during one large sync."""
+    """Writes the pieces, and syncs after every STEP_BYTES until one such step completes quickly.
+
+    A single large sync would show no progress on a mount behind a slow link.
+    """
     now = SystemClock().monotonic
     unsynced, is_fast, began = 0, False, now()
     for piece in pieces:

@@ -13,7 +13,10 @@ FILE_BYTES_MAX = 512 * MIB
 
 
 def is_full(error: DwError) -> bool:
-    """Returns whether a target lacks room. Its errors name a file, unlike those of the cluster's own disks."""
+    """Returns whether the error means that a backup target is full.
+
+    A target's errors name a file. Errors from the cluster's own disks do not.
+    """
     return isinstance(error, NoSpace) and "file" in error.fields
 
 

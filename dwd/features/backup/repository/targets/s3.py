@@ -42,7 +42,7 @@ CALL_SECONDS = STALE_SECONDS - 300.0
 CHUNK_BYTES = 256 * KIB
 _NOT_UNDERSTOOD = frozenset({"remote.malformed_answer", "remote.cut_off", "remote.too_long"})
 _NUMBERED = ("config/", "manifests/")
-"""Here writers compete for the next name with different contents."""
+"""The folders in which writers compete for the next file name, each with different contents."""
 _IF_ABSENT = Precondition(if_none_match=("*",))
 
 
@@ -185,7 +185,9 @@ class LockedWrite:
         self._unanswered = 0
 
     async def create(self, key: str, body: Body) -> bool:
-        """Returns False if the file exists. Raises Busy or SafetyRefused while another writer has the lock.
+        """Creates the file under a lock, or returns False if the file exists.
+
+        Raises Busy or SafetyRefused while another writer has the lock.
 
         The lock file stays after a write whose outcome is unknown, since that write may still arrive.
         """

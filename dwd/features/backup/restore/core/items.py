@@ -30,7 +30,7 @@ class Item:
     slot: Slot
     content: Content
     resume: VersionName | None = None
-    """The name after which a scan can resume. Only a key's latest version has it, and comes last."""
+    """The name after which a scan can resume. It is set only on a key's latest version, which is yielded last."""
 
     @property
     def is_conflict_record(self) -> bool:
@@ -103,7 +103,7 @@ class Chooser:
 
 
 def fitted(item: Item, row: BucketRow, which: VersionChoice) -> Item:
-    """Drops the version ID or lock that the bucket cannot store.
+    """Returns the item without any version ID or object lock that the destination bucket cannot store.
 
     Raises InvalidArgument instead if all versions were requested.
     """
@@ -131,7 +131,10 @@ def check_name(item: Item, *, customers: bool) -> None:
 
 
 def look_alike(one: Content, other: Content) -> bool:
-    """Returns whether both look the same to clients, ignoring the storage class, which lifecycle rules change."""
+    """Returns whether two versions look the same to clients.
+
+    The storage class is ignored, because lifecycle rules change it.
+    """
     if (one.size, one.etag, one.checksum, one.marker) != (other.size, other.etag, other.checksum, other.marker):
         return False
     if one.headers == other.headers:

@@ -48,7 +48,7 @@ class RestoreSpec:
     connect: bool
     """Also restores remotes and the documents that automate a bucket, and resumes paused channels and sinks."""
     instant: bool
-    """Buckets that exist already read through to the repository too."""
+    """Serves reads of not yet restored objects from the repository, even in buckets that existed before."""
     fresh: bool
     """Ignores unfinished attempts at the same restore, so objects that clients deleted since then are restored."""
     drill: bool
@@ -103,7 +103,10 @@ def parse_spec(arguments: Mapping[str, str]) -> RestoreSpec:
 
 
 def parse_at(text: str) -> Stamp | None:
-    """Reads what `restore_point` returned, as the last stamp of its millisecond, or None. Raises InvalidArgument."""
+    """Parses a time from `restore_point` into the last stamp of that millisecond.
+
+    Returns None for "latest" or an empty string. Raises InvalidArgument.
+    """
     if text in {"", "latest"}:
         return None
     try:
@@ -116,7 +119,7 @@ def parse_at(text: str) -> Stamp | None:
 
 
 def time_of(stamp: Stamp) -> str:
-    """Returns a stamp as `parse_at` reads it."""
+    """Formats a stamp as a time that `parse_at` accepts."""
     return format_instant(stamp_ms(stamp))
 
 
