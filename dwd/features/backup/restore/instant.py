@@ -1,4 +1,4 @@
-"""Serves reads from the repository for versions that a running restore has not yet written.
+"""Serves reads from the backup repository while a restore runs, for versions that are not yet in the cluster.
 
 Object locks are looked up there too, even without read-through and after a restore has ended unfinished.
 
@@ -105,7 +105,7 @@ class InstantRestores:
                 saved = await self._find_next_version(attempt, replace(name, version=version - 1), deadline)
                 if saved and saved.name == name:
                     return remote_row(row.name, key, version, replace(saved.content, sealing=b""))  # no bare data key
-                async with _as_retryable(self._dr, deadline, _locks_unknown(attempt)):
+                async with _as_retryable(self._dr, deadline, _make_locks_unknown_error(attempt)):
                     view = await self.sources.get_view(attempt.job, attempt.arguments)
                 if view.stamp < version < DISPLACED:
                     # Another attempt may choose a later backup, and only that knows the version's lock.
@@ -128,8 +128,11 @@ class InstantRestores:
                 yield attempt, spec
 
     async def _find_next_version(self, attempt: Attempt, after: VersionName, deadline: float) -> SavedVersion | None:
-        """Returns the first saved version after a name, among the keys that begin with its key."""
-        async with _as_retryable(self._dr, deadline, _locks_unknown(attempt)):
+        """Returns the first backed-up version that sorts after `after`.
+
+        Only object keys that have `after.key` as a prefix are searched.
+        """
+        async with _as_retryable(self._dr, deadline, _make_locks_unknown_error(attempt)):
             view = await self.sources.get_view(attempt.job, attempt.arguments)
             try:
                 return await anext(view.versions(Scope(bucket=after.bucket, prefix=after.key), after=after), None)
@@ -191,20 +194,23 @@ class _BackupSource:
 
 
 async def _find_pending_item(source: Source, row: BucketRow, key: str, version: int, *, settled: bool) -> Item | None:
-    """Returns the saved version that would answer the request once the restore is over, unless it is here."""
+    """Returns the backed-up version that this request would get after the restore.
+
+    Returns None if there is no such version, or if it is already restored.
+    """
     bucket, saved_key = source.spec.origin_of(row.name, key)
 
-    async def servable() -> AsyncIterator[list[Item]]:
+    async def iter_servable_items() -> AsyncIterator[list[Item]]:
         async for batch in iter_key_items(source, bucket, saved_key):
             if not settled:  # the bucket may still lack its rules on access
-                raise _not_yet()
+                raise _make_still_restoring_error()
             if row.created > source.started and row.owner != await source.owner_of(bucket):
                 return
             yield [fitted(item, row, source.spec.versions) for item in batch if not item.is_conflict_record]
 
-    item = await find_pending_version(source, servable(), version)
+    item = await find_pending_version(source, iter_servable_items(), version)
     if item and item.saved.lacks_data:
-        raise _not_yet()
+        raise _make_still_restoring_error()
     return item
 
 
@@ -220,12 +226,12 @@ async def _as_retryable(dr: DrContext, deadline: float, unreadable: Unavailable 
     except InvariantViolation:
         raise
     except TimeoutError as error:
-        raise _not_yet() from error
+        raise _make_still_restoring_error() from error
     except DwError as error:
-        raise unreadable or _not_yet() from error
+        raise unreadable or _make_still_restoring_error() from error
 
 
-def _locks_unknown(attempt: Attempt) -> Unavailable:
+def _make_locks_unknown_error(attempt: Attempt) -> Unavailable:
     """Builds the error for unknown locks. The remedy is in the message, because S3 clients show no hint."""
     return Unavailable(
         "restore.locks_unknown",
@@ -238,7 +244,7 @@ def _locks_unknown(attempt: Attempt) -> Unavailable:
     )
 
 
-def _not_yet() -> Unavailable:
+def _make_still_restoring_error() -> Unavailable:
     return Unavailable("restore.not_here_yet", "the object is still being restored from a backup", hint="try again")
 
 

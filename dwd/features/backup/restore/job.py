@@ -57,7 +57,7 @@ from dwd.objects.encryption import EncryptionMode
 _log = structlog.get_logger("dwd.dr")
 
 GIVE_UP = "give the restore up"
-"""The only step of a restore of no versions that cannot use its backup."""
+"""The only step of a restore with `--versions none` whose backup is unreadable. It abandons earlier attempts."""
 STRAY_OWNER = "admin"
 """This user gets a bucket whose objects were archived, but whose settings were not yet."""
 
@@ -122,7 +122,10 @@ class RestoreKind:
         return replace(plan, estimates=(*plan.estimates, *await self._find_losses(spec)))
 
     async def queued(self, job: JobId, arguments: Mapping[str, str]) -> None:
-        """Implements `Queued`: what clients delete while the job waits for a runner stays deleted too."""
+        """Starts tracking client changes when the job is queued (see `Queued`).
+
+        Objects that clients delete while the job waits for a runner therefore stay deleted.
+        """
         await attempts.begin(self._dr, job, arguments)
 
     async def run(self, job: RunningJob) -> None:
@@ -136,7 +139,7 @@ class RestoreKind:
         if job.step_name == SETTINGS:
             await self._settle(job, source)
         else:
-            await self._walk(job, source)
+            await self._process_items(job, source)
 
     async def verify(self, job: RunningJob) -> None:
         if GIVE_UP in job.plan.steps:
@@ -241,11 +244,11 @@ class RestoreKind:
         """Restores the saved control state."""
         dr, spec, settings = self._dr, source.spec, Settings(source)
         await dr.meta.refresh_view(deadline=dr.deadline())
-        control = await self._with_keys_disabled_since(source, await source.control(), settings)
+        control = await self._apply_later_key_states(source, await source.control(), settings)
         targets = {spec.bucket_for(saved.name) for saved in control.buckets}
         for row in dr.meta.view.deleting_buckets():
             if row.name in targets:
-                raise _being_deleted(row)
+                raise _make_deleting_error(row)
         await self._execute(job, settings.commands(control), settings)
         if settings.with_accounts and not spec.scope.bucket:
             await dr.meta.refresh_view(deadline=dr.deadline())
@@ -265,9 +268,7 @@ class RestoreKind:
             await find_truncation_warnings(self._dr, spec.repo, await self._sources.reader(spec.repo))
         )
 
-    async def _with_keys_disabled_since(
-        self, source: Source, control: SavedControl, settings: Settings
-    ) -> SavedControl:
+    async def _apply_later_key_states(self, source: Source, control: SavedControl, settings: Settings) -> SavedControl:
         """Disables named keys that were disabled after the recovery point, which an older backup must not undo."""
         lacking = {name for name, _ in control.named_keys if settings.is_new(self._dr.meta.view.named_key(name))}
         if not lacking:
@@ -288,16 +289,16 @@ class RestoreKind:
                 )
         return replace(control, named_keys=tuple(keys.items()))
 
-    async def _walk(self, job: RunningJob, source: Source) -> None:
+    async def _process_items(self, job: RunningJob, source: Source) -> None:
         """Writes or verifies all items, depending on the job's step."""
         cursor = from_json(_Cursor, job.cursor) if job.cursor else _Cursor()
         done, proof, locked = cursor.done, cursor.proof, cursor.deleted_locked
         async for batch in source.batches(cursor.after):
             items, deleted = [item for item in batch if item.is_restorable], list[Item]()
-            if items and (row := await self._bucket(job, source, items)):
+            if items and (row := await self._prepare_bucket(job, source, items)):
                 items = [fitted(item, row, source.spec.versions) for item in items]
                 if job.step_name == OBJECTS:
-                    await self._place(job, source, row, items)
+                    await self._write_items(job, source, row, items)
                 else:
                     verifier = RestoreVerifier(source, row, job, self._sources.budget)
                     proof, deleted = await verifier.prove(items, proof), verifier.deleted
@@ -316,9 +317,9 @@ class RestoreKind:
             record = await history.record_of(self._dr, job.id)
             await self._save_record(job, replace(record, proof=proof, deleted_locked=locked))
 
-    async def _place(self, job: RunningJob, source: Source, row: BucketRow, items: Sequence[Item]) -> None:
+    async def _write_items(self, job: RunningJob, source: Source, row: BucketRow, items: Sequence[Item]) -> None:
         async for first in iter_latest_pending(source, items):
-            row = await self._bucket(job, source, [first]) or row
+            row = await self._prepare_bucket(job, source, [first]) or row
             await VersionWriter(source, row, job.shard, self._sources.budget).restore_missing(
                 [fitted(first, row, source.spec.versions)]
             )
@@ -327,7 +328,7 @@ class RestoreKind:
         if source.spec.overwrite:
             await writer.overwrite(items)
 
-    async def _bucket(self, job: RunningJob, source: Source, items: Sequence[Item]) -> BucketRow | None:
+    async def _prepare_bucket(self, job: RunningJob, source: Source, items: Sequence[Item]) -> BucketRow | None:
         """Returns the batch's bucket after enabling what its items need, since saved settings may lag behind them.
 
         Returns None where a client has deleted the bucket since the restore made it.
@@ -351,7 +352,7 @@ class RestoreKind:
     async def _find(self, bucket: str) -> BucketRow | None:
         row = (await self._dr.meta.read(GetBucket(name=bucket), deadline=self._dr.deadline())).bucket
         if row and row.state is BucketState.DELETING:
-            raise _being_deleted(row)
+            raise _make_deleting_error(row)
         return row
 
     async def _execute(self, job: RunningJob, commands: Iterable[ControlCommand], settings: Settings) -> None:
@@ -370,7 +371,7 @@ class RestoreKind:
         await restorations(self._dr).put(zero_padded_name(job.id), record, fence=job.fence)
 
 
-def _being_deleted(row: BucketRow) -> Busy:
+def _make_deleting_error(row: BucketRow) -> Busy:
     """Builds the error that retries the step until the bucket's deletion completes or is refused."""
     return Busy("restore.bucket_deleting", f"bucket {row.name} is being deleted", hint="wait for it to finish")
 

@@ -38,7 +38,7 @@ NOTES_MAX = 40
 
 @dataclass(slots=True)
 class _Survey:
-    """`hidden` and `lost` count keys. The other counters count versions."""
+    """Counts what a restore would do. `hidden` and `lost` count keys, and the other counters count versions."""
 
     whole: bool = True
     versions: int = 0
@@ -140,7 +140,7 @@ async def _survey_backup(source: Source) -> _Survey:
 
 
 async def _compare(source: Source, row: BucketRow, items: Sequence[Item], survey: _Survey) -> list[Item]:
-    """Returns the items that would be written, and counts the keys that show something else now."""
+    """Returns the items that would be written. Counts in `survey` the keys that have changed since the backup."""
     slots = await source.inspect(row.name, [item.version_lookup for item in items])
     latest = await source.inspect(row.name, [item.latest_lookup for item in items])
     written = []

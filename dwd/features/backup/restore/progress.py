@@ -52,7 +52,7 @@ def why_pending(dr: DrContext) -> str:
     """Returns why the cluster's initial restore is incomplete, or an empty string."""
     if not dr.meta.view.has_records(PENDING):
         return ""
-    if running := _running(dr):
+    if running := _list_running(dr):
         return f"{_describe_progress(running[0])}; this cluster is not fully restored yet"
     for record in pending_restores(dr).read_local(dr.meta.view):
         if record.value.begun:
@@ -67,7 +67,7 @@ def why_pending(dr: DrContext) -> str:
 
 def why_not_ready(dr: DrContext) -> str:
     """Returns `why_pending`, except during an instant restore, whose operator accepts incomplete listings."""
-    if (why := why_pending(dr)) and any(_reads_through(row) for row in _running(dr)):
+    if (why := why_pending(dr)) and any(_is_reading_through(row) for row in _list_running(dr)):
         return ""
     return why
 
@@ -77,8 +77,8 @@ def status_lines(dr: DrContext) -> Iterator[str]:
     if why := why_pending(dr):
         yield PREFIX + why
         return
-    yield from (PREFIX + _describe_progress(row) for row in _running(dr))
-    for job in sorted({attempt.job for attempt in list_open_restores(dr)} - {row.job for row in _running(dr)}):
+    yield from (PREFIX + _describe_progress(row) for row in _list_running(dr))
+    for job in sorted({attempt.job for attempt in list_open_restores(dr)} - {row.job for row in _list_running(dr)}):
         yield (
             f"{PREFIX}{job_name(job)} did not finish, so versions may be missing; start it again (pass "
             "--versions none to abandon it)"
@@ -89,13 +89,13 @@ def status_lines(dr: DrContext) -> Iterator[str]:
 
 async def clear_pending_state(dr: DrContext, job: RunningJob, spec: RestoreSpec) -> None:
     """Ends the pending state after a restore of all buckets. With `--versions none`, the cluster is accepted as is."""
-    alone = all(row.job == job.id for row in _running(dr))
+    alone = all(row.job == job.id for row in _list_running(dr))
     if _is_whole(spec) or (spec.versions is VersionChoice.NONE and not spec.scope.bucket and alone):
         async for record in pending_restores(dr).each():
             await pending_restores(dr).remove(record.name, fence=job.fence)
 
 
-def _running(dr: DrContext) -> list[JobRow]:
+def _list_running(dr: DrContext) -> list[JobRow]:
     return [row for row in dr.meta.view.live_jobs() if row.kind == KIND]
 
 
@@ -107,7 +107,7 @@ def _is_whole(spec: RestoreSpec) -> bool:
     return not spec.scope.bucket and spec.versions in {VersionChoice.ALL, VersionChoice.LATEST}
 
 
-def _reads_through(row: JobRow) -> bool:
+def _is_reading_through(row: JobRow) -> bool:
     spec = parse_spec({argument.name: argument.value for argument in row.arguments})
     return spec.instant and _is_whole(spec) and row.step_name == OBJECTS
 

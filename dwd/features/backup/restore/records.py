@@ -41,9 +41,9 @@ async def restore_records(dr: DrContext, job: RunningJob, control: SavedControl)
         if rule.merged:
             await job.control(SetRecord(path=record.path, body=record.body))
         elif rule.resumed is not Resumed.AT_ONCE:
-            await _add(dr, job, replace(record, path=_PAUSED + record.path))
-        elif moved := _for_restored_bucket(record, rule, stamps):
-            await _add(dr, job, moved)
+            await _add_if_absent(dr, job, replace(record, path=_PAUSED + record.path))
+        elif moved := _rebind_to_bucket(record, rule, stamps):
+            await _add_if_absent(dr, job, moved)
 
 
 async def list_paused_records(dr: DrContext, when: Resumed | None = None) -> list[SavedRecord]:
@@ -56,7 +56,7 @@ async def list_paused_records(dr: DrContext, when: Resumed | None = None) -> lis
 
 async def resume(dr: DrContext, job: RunningJob, record: SavedRecord) -> None:
     """Activates a paused record, unless operators have since created one of the same name."""
-    await _add(dr, job, record, SetRecord(path=_PAUSED + record.path, body=b""))
+    await _add_if_absent(dr, job, record, SetRecord(path=_PAUSED + record.path, body=b""))
 
 
 async def discard(job: RunningJob, record: SavedRecord) -> None:
@@ -72,14 +72,18 @@ def paused_summary(paths: Iterable[str]) -> str:
 
 
 async def _is_present(dr: DrContext, record: SavedRecord) -> bool:
-    """Returns whether the record exists. Repositories match by key, as every restored cluster has an `origin`."""
+    """Returns whether the record already exists in this cluster.
+
+    A repository record must also have the same secret key, because every restored cluster has a repository named
+    `origin`.
+    """
     row = await _find(dr, record.path)
     if row is None or not record.path.startswith(f"{REPO_KIND}/"):
         return row is not None
     return decrypt_record(dr, row).secret == record.secret
 
 
-def _for_restored_bucket(record: SavedRecord, rule: Saved, stamps: Mapping[Stamp, Stamp]) -> SavedRecord | None:
+def _rebind_to_bucket(record: SavedRecord, rule: Saved, stamps: Mapping[Stamp, Stamp]) -> SavedRecord | None:
     """Rebinds a record to its restored bucket, or returns None if the bucket was not restored.
 
     The record's digest is recomputed only if it was valid before.
@@ -94,7 +98,7 @@ def _for_restored_bucket(record: SavedRecord, rule: Saved, stamps: Mapping[Stamp
     return replace(record, body=body, secret=hashlib.sha256(body).digest() if is_sealed else record.secret)
 
 
-async def _add(dr: DrContext, job: RunningJob, record: SavedRecord, *also: SetRecord) -> None:
+async def _add_if_absent(dr: DrContext, job: RunningJob, record: SavedRecord, *also: SetRecord) -> None:
     ring = dr.ring.for_purpose(RECORD_PURPOSE)
 
     async def attempt() -> None:

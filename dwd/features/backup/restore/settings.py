@@ -82,7 +82,7 @@ class Settings:
                 )
             yield from self.named_key(name, Standing.DISABLED if was_in_vault else status)
         if self.with_accounts:
-            yield from self._settings(control)
+            yield from self._restore_settings(control)
             for name, settings in control.deleted_buckets:
                 yield from self._restore_overrides(name, (pair for pair in settings if pair[0] in FRAMEWORKS))
             yield from () if self._spec.drill else self._iam.commands(control.entities)
@@ -126,6 +126,7 @@ class Settings:
                 self.notes.append(f"remote {remote.row.name} is restored only with --connect")
 
     def named_key(self, name: str, status: Standing) -> Iterator[ControlCommand]:
+        """Yields the commands that create a missing named key and give a new key its saved status."""
         row = self._view.named_key(name)
         if row is None:
             sealed = OpenedKeys(self._dr.ring, purpose=NAMED_PURPOSE).seal(name, new_key())
@@ -134,6 +135,7 @@ class Settings:
             yield SetNamedKeyState(name=name, standing=status)
 
     def bucket(self, saved: SavedBucket, *, owner_known: bool = False) -> Iterator[ControlCommand]:
+        """Yields the commands that create a saved bucket, if it is new, and restore its configuration."""
         name = self._spec.bucket_for(saved.name)
         row = self._view.bucket(name)
         if row is not None:
@@ -172,7 +174,10 @@ class Settings:
                 yield SetBucketDocument(bucket=name, kind=kind, document=documents[kind], fenced=kind in FENCED)
 
     def require_owner(self, row: BucketRow, origin: str, owner: str) -> None:
-        """Raises SafetyRefused where another user has taken the name. An operator may still choose anybody's bucket."""
+        """Raises SafetyRefused if the bucket's name now belongs to a user other than `owner`.
+
+        An existing bucket that the operator chose as a different destination may have any owner.
+        """
         if row.owner != owner and (row.name == origin or self.is_new(row)):
             message = f"bucket {row.name} now belongs to another user, {row.owner}"
             raise SafetyRefused("restore.other_owner", message, hint="restore it under another name with --to-bucket")
@@ -211,9 +216,9 @@ class Settings:
             return AUTO
         return policy.profile
 
-    def _settings(self, control: SavedControl) -> Iterator[ControlCommand]:
+    def _restore_settings(self, control: SavedControl) -> Iterator[ControlCommand]:
         edits, classes = [], {setting.name for setting in CLASS_PLACES.values()}
-        for name, value in self._restorable(control.settings):
+        for name, value in self._filter_restorable(control.settings):
             if name in classes and self._view.topology().setting(name):
                 continue
             if name in classes and is_remote_tier(value):
@@ -229,10 +234,10 @@ class Settings:
     def _restore_overrides(self, name: str, settings: Iterable[tuple[str, str]]) -> Iterator[ControlCommand]:
         suffix = Scope(bucket=name).suffix(Level.BUCKET)
         yield from self._change(
-            [SettingEdit(key=key + suffix, value=value) for key, value in self._restorable(settings)]
+            [SettingEdit(key=key + suffix, value=value) for key, value in self._filter_restorable(settings)]
         )
 
-    def _restorable(self, settings: Iterable[tuple[str, str]]) -> Iterator[tuple[str, str]]:
+    def _filter_restorable(self, settings: Iterable[tuple[str, str]]) -> Iterator[tuple[str, str]]:
         """Filters out settings that disable a framework.
 
         A drill restores no framework, because that would reject the drill's own requests.
@@ -247,7 +252,7 @@ class Settings:
 
     def _restore_user(self, user: SavedUser) -> Iterator[ControlCommand]:
         row, ring = self._view.user(user.name), self._dr.ring.for_purpose(access_keys.PURPOSE)
-        if self._differs(user):
+        if self._has_other_rights(user):
             self.notes.append(
                 f"user {user.name} has different permissions in this cluster, so its access keys are not restored"
             )
@@ -277,7 +282,7 @@ class Settings:
         restored = (
             user
             for user in control.users
-            if not self._differs(user) and not self._iam.find_missing_reference(dict(user.iam))
+            if not self._has_other_rights(user) and not self._iam.find_missing_reference(dict(user.iam))
         )
         users = {"", *(user.name for user in restored)}
         for row in (token for token in control.tokens if not token.created_by.startswith(SINGLE_SIGN_ON)):
@@ -293,7 +298,7 @@ class Settings:
                     created_by=row.created_by,
                 )
 
-    def _differs(self, user: SavedUser) -> bool:
+    def _has_other_rights(self, user: SavedUser) -> bool:
         row = self._view.user(user.name)
         if row is None or self.is_new(row):
             return False

@@ -1,4 +1,4 @@
-"""The state of a repository that a restore reads, and what the cluster has in its place."""
+"""Reads a restore's input from the repository, and looks up the same versions in the cluster."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ class Source:
         """Yields the items in order. Each batch is of one bucket and one shard, and fits one command."""
         batch: list[Item] = []
         place, weight, size = None, 0, 0
-        async for item in self._items(after):
+        async for item in self._iter_items(after):
             here, more = (item.bucket, self.dr.meta.view.group_of(item.bucket, item.slot.key)), item.weight
             full = len(batch) == PLACEMENTS_MAX or weight + more > COMMAND_BYTES or size >= BATCH_OBJECT_BYTES
             # Ending early with a key keeps its versions in one command, and lets the cursor move.
@@ -148,7 +148,7 @@ class Source:
         rewritten = row.versioning is Versioning.OFF and current.modified != item.content.modified
         return current.modified if rewritten or not look_alike(current, item.content) else None
 
-    async def _items(self, after: VersionName | None) -> AsyncIterator[Item]:
+    async def _iter_items(self, after: VersionName | None) -> AsyncIterator[Item]:
         if self.spec.versions is VersionChoice.NONE:
             return
         chooser = Chooser(self.spec)

@@ -37,16 +37,19 @@ class Sources:
         return Reader(await open_named(self.dr, repo))
 
     async def get_source(self, job: JobId, arguments: Mapping[str, str]) -> Source:
-        """Returns the job's source. Opening may take longer than a request waits, and goes on without it."""
-        return await self._kept(job, arguments, chosen=True)
+        """Returns the job's source, opening it if needed. Opening continues even if the calling request gives up."""
+        return await self._get_or_open(job, arguments, chosen=True)
 
     async def get_view(self, job: JobId, arguments: Mapping[str, str]) -> View:
-        """Returns the state that a job chose, or else the one that it would choose. Raises as `open` does."""
+        """Returns the backup state that the job restores, or would restore if it has not chosen a recovery point yet.
+
+        Raises as `open` does.
+        """
         row = self.dr.meta.view.job(job)
         if row is None or row.is_finished or row.step_name != BEGIN:  # that step chooses anew if it is repeated
             with suppress(NotFound):
                 return (await self.get_source(job, arguments)).view
-        return (await self._kept(job, arguments, chosen=False)).view
+        return (await self._get_or_open(job, arguments, chosen=False)).view
 
     async def open(self, record: Restoration, arguments: Mapping[str, str]) -> Source:
         """Opens the state that a restore chose. Raises what reading the repository raises."""
@@ -64,7 +67,7 @@ class Sources:
     def forget(self, job: JobId) -> None:
         self._opened = {key: task for key, task in self._opened.items() if key[0] != job}
 
-    async def _kept(self, job: JobId, arguments: Mapping[str, str], *, chosen: bool) -> Source:
+    async def _get_or_open(self, job: JobId, arguments: Mapping[str, str], *, chosen: bool) -> Source:
         if (job, chosen) not in self._opened:
             opening = self._open(job, arguments, chosen=chosen)
             self._opened[job, chosen] = self.dr.objects.tasks.spawn(opening, name="restore")
