@@ -21,7 +21,7 @@ _RESTORES = "dwd.features.backup.wiring:instant_restores"
 
 def start(context: FeatureContext) -> None:
     dr = dr_context(context)
-    dr.meta.deletion_finalizers.append(partial(_keep_key, dr))
+    dr.meta.deletion_finalizers.append(partial(_retain_bucket_key, dr))
     dr.meta.deletion_checks.append(partial(require_restored, dr.objects))
     dr.objects.restores.port = LazyRestores(context)
     context.get(JobRunner).is_unfit = partial(lacks_directory, dr)
@@ -51,9 +51,11 @@ class LazyRestores:
         return await restores.find(row, key, version, deadline=deadline) if restores.are_running() else None
 
     async def cover(self, row: BucketRow, key: str) -> bool:
+        """Returns whether a running or unfinished restore covers the key."""
         return has_restores(self._context) and await (await self._load()).cover(row, key)
 
     async def unplaced(self, row: BucketRow, key: str, version: int, *, deadline: float) -> ObjectRow | None:
+        """Returns a version's backed-up row if the version is not yet restored."""
         if not has_restores(self._context):
             return None
         return await (await self._load()).unplaced(row, key, version, deadline=deadline)
@@ -66,7 +68,7 @@ class LazyRestores:
         return restores
 
 
-async def _keep_key(dr: DrContext, row: BucketRow, deadline: float) -> None:
+async def _retain_bucket_key(dr: DrContext, row: BucketRow, deadline: float) -> None:
     if dr.meta.view.has_records("backup.track"):
         await (await lazy.load("dwd.features.backup.capture.deleted_buckets:retain_bucket_key"))(dr, row, deadline)
 

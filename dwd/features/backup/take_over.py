@@ -138,7 +138,10 @@ class TakeOverKind:
             await repos(dr).put(name, replace(attached.value, read_only=False), fence=job.fence)
 
     def _choose_location(self, saved: str, present: str) -> str:
-        """Chooses the saved remote if both point to the same place, since a restore's credentials may be read-only."""
+        """Returns the `saved` location if it points to the same place as `present`, and otherwise `present`.
+
+        The saved remote is preferred, because the credentials used for the restore may be read-only.
+        """
         (old, _, old_path), (new, _, new_path) = saved.partition(":"), present.partition(":")
         rows = [self._dr.meta.view.remote(name) for name in (old, new)]
         same = all(rows) and len({row.endpoint for row in rows if row}) == 1
@@ -194,7 +197,7 @@ class TakeOverKind:
         return lines
 
     async def _prepare_record(self, record: SavedRecord) -> tuple[SavedRecord | None, str]:
-        """Returns the record as it is to be resumed, if at all, and what operators have to do about it."""
+        """Returns the record to resume (None to discard it), and a task for operators (empty if there is none)."""
         dr, name = self._dr, record.path.partition("/")[2]
         if record.path.startswith(_SCHEDULES):
             schedule = from_json(schedules.Schedule, json.dumps(json.loads(record.body) | {"due_unix_ms": 0}).encode())

@@ -52,7 +52,7 @@ class RestoreVerifier:
         self.deleted: list[Item] = []
 
     async def prove(self, items: Sequence[Item], proof: Proof) -> Proof:
-        """Verifies the items, and returns the proof with them added."""
+        """Compares the restored items with the backup, and returns `proof` with their counts and digests added."""
         inspected = await self._source.inspect(self._row.name, [item.version_lookup for item in items], whole=True)
         proven: list[SavedVersion] = []
         kept: list[Item] = []
@@ -63,22 +63,22 @@ class RestoreVerifier:
                 if actual.content is None:
                     self.deleted.append(item)
                 return
-            if _has_bytes(item, actual):
-                back = await self._checked(item, item.version_lookup, actual)
-                if back and _has_row(item, actual):
+            if _is_saved_version(item, actual):
+                back = await self._verify_data(item, item.version_lookup, actual)
+                if back and _has_saved_metadata(item, actual):
                     proven.append(back)
                 elif back:
                     kept.append(item)
             elif actual.earlier:
                 kept.append(item)
             else:
-                raise _unproven(
+                raise _make_mismatch_error(
                     item, "is missing" if actual.content is None else "has metadata that differs from the backup"
                 )
 
         await for_each_concurrent(zip(items, inspected, strict=True), verify_item, at_once=VERSIONS_AT_ONCE)
         if self._source.spec.overwrite:
-            await self._prove_latest([item for item in items if item.resume])
+            await self._verify_latest([item for item in items if item.resume])
         return replace(
             proof,
             proven=proof.proven + len(proven),
@@ -89,16 +89,16 @@ class RestoreVerifier:
             restored_root=content_root(proven, proof.restored_root),
         )
 
-    async def _prove_latest(self, heads: Sequence[Item]) -> None:
+    async def _verify_latest(self, heads: Sequence[Item]) -> None:
         inspected = await self._source.inspect(self._row.name, [item.latest_lookup for item in heads], whole=True)
         for item, actual in zip(heads, inspected, strict=True):
             if self._source.find_stamp_to_replace(item, actual, self._row):
-                raise _unproven(item, "is hidden by another version")
+                raise _make_mismatch_error(item, "is hidden by another version")
             copied = actual.content is not None and actual.content.modified != item.content.modified
             if copied and not actual.earlier and not actual.touched:
-                await self._checked(item, item.latest_lookup, actual)
+                await self._verify_data(item, item.latest_lookup, actual)
 
-    async def _checked(self, item: Item, sought: SoughtVersion, there: InspectedVersion) -> SavedVersion | None:
+    async def _verify_data(self, item: Item, sought: SoughtVersion, there: InspectedVersion) -> SavedVersion | None:
         """Returns the version as it was read back, or None where a client changed it during the reading."""
         unreadable = False
         try:
@@ -118,13 +118,13 @@ class RestoreVerifier:
             raise Unavailable("restore.moved", f"the blocks of {item} were moved while they were being read")
         if unreadable and self._may_repair(there):
             return await self._repair(item, there)
-        raise _unproven(item, what)
+        raise _make_mismatch_error(item, what)
 
     def _may_repair(self, actual: InspectedVersion) -> bool:
         return actual.earlier and self._dr.meta.version(CONTROL_GROUP) >= REPAIR_VERSION
 
     async def _repair(self, item: Item, there: InspectedVersion) -> SavedVersion | None:
-        """Writes the saved bytes under the row as it is now, with its tags and its lock, and reads them back."""
+        """Rewrites a version's data from the backup, and reads it back. The version keeps its current tags and lock."""
         present = replace(there.content or item.content, sealing=item.content.sealing)
         await VersionWriter(self._source, self._row, self._job.shard, self._budget).repair(
             replace(item, content=present)
@@ -133,16 +133,16 @@ class RestoreVerifier:
         if after.touched:
             return None
         if after.earlier:
-            raise _unproven(item, "cannot be read, and its shard rejected the repair")
+            raise _make_mismatch_error(item, "cannot be read, and its shard rejected the repair")
         _log.warning("repaired an unreadable version from a backup", bucket=item.bucket, key=item.slot.key)
         self._repaired += 1
-        return await self._checked(item, item.version_lookup, after)
+        return await self._verify_data(item, item.version_lookup, after)
 
     async def _read_back(self, item: Item, actual: InspectedVersion) -> SavedVersion:
         keys, row, key = self._source.keys, self._row, item.slot.key
         content, inline = actual.content, actual.inline
         if content is None:
-            raise _unproven(item, "is missing")
+            raise _make_mismatch_error(item, "is missing")
         if inline is not None:
             inline = bytes(keys.bucket(row).inline.open(inline, context=encryption_context(row.name, key)))
         blocks: dict[int, SavedBlock] = {}
@@ -180,20 +180,20 @@ class RestoreVerifier:
             )
 
 
-def _has_bytes(item: Item, actual: InspectedVersion) -> bool:
-    """Returns whether it is the saved version. Its tags and its lock may have changed since."""
+def _is_saved_version(item: Item, actual: InspectedVersion) -> bool:
+    """Returns whether the cluster's version is the backed-up version, ignoring later changes to tags and lock."""
     content, wanted = actual.content, item.content
     if content is None or actual.name != item.slot.name:
         return False
     return replace(content, headers=wanted.headers, lock=wanted.lock, sealing=wanted.sealing) == wanted
 
 
-def _has_row(item: Item, actual: InspectedVersion) -> bool:
+def _has_saved_metadata(item: Item, actual: InspectedVersion) -> bool:
     content = actual.content
     return content is not None and content.lock == item.content.lock and look_alike(content, item.content)
 
 
-def _unproven(item: Item, what: str) -> DwError:
+def _make_mismatch_error(item: Item, what: str) -> DwError:
     hint = "start the restore again to repair unreadable versions, or restore to another bucket with --to-bucket"
     return Corrupt("restore.unproven", f"{item} {what}", hint=hint)
 

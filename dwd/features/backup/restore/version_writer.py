@@ -59,7 +59,7 @@ class VersionWriter:
         """Restores the items whose version slots are empty."""
         inspected = await self._source.inspect(self._row.name, [item.version_lookup for item in items])
         pairs = zip(items, inspected, strict=True)
-        await self._place([(item, 0) for item, slot in pairs if slot.content is None and not slot.touched])
+        await self._write_versions([(item, 0) for item, slot in pairs if slot.content is None and not slot.touched])
 
     async def overwrite(self, items: Sequence[Item]) -> None:
         """Makes the latest saved version of each key the one that clients see."""
@@ -69,13 +69,13 @@ class VersionWriter:
             self._source.find_stamp_to_replace(item, latest, self._row)
             for item, latest in zip(heads, inspected, strict=True)
         )
-        await self._place([(item, over) for item, over in zip(heads, hiding, strict=True) if over])
+        await self._write_versions([(item, over) for item, over in zip(heads, hiding, strict=True) if over])
 
     async def repair(self, item: Item) -> None:
         """Rewrites a version's data. The item must match the version's row in every detail."""
-        await self._place([(item, 0)], repairs=True)
+        await self._write_versions([(item, 0)], repairs=True)
 
-    async def _place(self, due: Sequence[tuple[Item, int]], *, repairs: bool = False) -> None:
+    async def _write_versions(self, due: Sequence[tuple[Item, int]], *, repairs: bool = False) -> None:
         if not due:
             return
         row, placements = self._row, list[VersionPlacement]()
@@ -214,7 +214,10 @@ async def find_pending_version(source: Source, batches: AsyncIterator[list[Item]
 
 
 async def iter_latest_pending(source: Source, items: Sequence[Item]) -> AsyncIterator[Item]:
-    """Yields the latest pending version of each key for which these items alone would expose an older one."""
+    """Yields the versions to restore before `items`, so that no old version becomes a key's current version.
+
+    For each key at risk, that is the latest version that is not yet restored.
+    """
     whole = {item.slot.key for item in items if item.resume}
     partial = sorted((item for item in items if item.slot.key not in whole), key=lambda item: item.content.modified)
     for item in {item.slot.key: item for item in partial}.values():
@@ -222,11 +225,14 @@ async def iter_latest_pending(source: Source, items: Sequence[Item]) -> AsyncIte
         if shown.content is None or shown.content.modified < item.content.modified:
             name = item.saved.name
             if newest := await find_pending_version(source, iter_key_items(source, name.bucket, name.key), LATEST):
-                yield await _marker_for(source, newest) if newest.saved.lacks_data else newest
+                yield await _make_delete_marker(source, newest) if newest.saved.lacks_data else newest
 
 
-async def _marker_for(source: Source, unsaved: Item) -> Item:
-    """Returns a delete marker just older than the version, so that another backup can still restore it as current."""
+async def _make_delete_marker(source: Source, unsaved: Item) -> Item:
+    """Returns a delete marker to stand in for a version whose data the backup lacks.
+
+    The marker is just older than that version, so that another backup can still restore the version as current.
+    """
     name, stamp = unsaved.saved.name, unsaved.content.modified
     taken = [
         saved async for saved in source.view.versions_of(name.bucket, name.key) if saved.content.modified == stamp - 1

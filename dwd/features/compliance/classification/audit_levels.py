@@ -10,7 +10,10 @@ _ABOUT_ONE_OBJECT = frozenset({Effect.READ, Effect.WRITE, Effect.DELETE})
 
 
 def required_level(view: ControlView, request: Request) -> Audit:
-    """Returns the audit level. A class counts if it may apply: tags are unknown here, and listings show any key."""
+    """Returns the audit level that the bucket's data classes require for a request.
+
+    Every class that might apply counts, because the object's tags are not known yet and a listing may show any key.
+    """
     classification = view.classification(request.bucket[:64])  # a longer name is no bucket's, and must not be cached
     if classification is UNCLASSIFIED:
         return Audit.OFF

@@ -79,7 +79,7 @@ class Classifier:
         if bucket == ALL_BUCKETS:
             raise NotFound("objects.no_such_bucket", f"bucket {bucket} not found", hint="specify an existing bucket")
         if bucket:
-            return {bucket: (await self._stored(bucket)).value}
+            return {bucket: (await self._read_stored(bucket)).value}
         await self._context.meta.refresh_view(deadline=self._deadline())
         deleted = {record.name: record.value async for record in self._records.each() if record.name != ALL_BUCKETS}
         view = self._context.meta.view
@@ -89,7 +89,7 @@ class Classifier:
     async def read_cluster_rules(self) -> Classification:
         """Returns the retentions and legal holds that a bucket inherits with their class."""
         return changes.merge_cluster_rules(
-            (await self._stored(ALL_BUCKETS)).value, (await self.read_classifications()).values()
+            (await self._read_stored(ALL_BUCKETS)).value, (await self.read_classifications()).values()
         )
 
     async def label(self, bucket: str, at: Selector, data_class: DataClass | None, *, lower: bool) -> list[Change]:
@@ -156,16 +156,19 @@ class Classifier:
         if self._preview:
             return planned
         if self._has_records():
-            await self._adopt()
+            await self._migrate_cluster_rules()
             if everywhere:
                 _ = await self._apply_edit(ALL_BUCKETS, edit)
         return [replace(change, after=await self._apply_edit(change.bucket, edit)) for change in planned]
 
-    async def _adopt(self) -> None:
-        """Copies into the cluster's record what an earlier release stored only in buckets, before a change drops it."""
+    async def _migrate_cluster_rules(self) -> None:
+        """Copies cluster-wide retentions and holds from the buckets into the cluster's record.
+
+        Earlier releases stored these rules only in buckets, where a change could drop them.
+        """
 
         async def attempt() -> None:
-            old = await self._stored(ALL_BUCKETS)
+            old = await self._read_stored(ALL_BUCKETS)
             if (
                 new := changes.merge_cluster_rules(old.value, (await self.read_classifications()).values())
             ) != old.value:
@@ -174,7 +177,7 @@ class Classifier:
         await retry_on_conflict("the retentions and holds for all buckets", attempt)
 
     async def _plan_change(self, bucket: str, edit: Edit) -> tuple[Change, _Stored]:
-        old = await self._stored(bucket)
+        old = await self._read_stored(bucket)
         after = edit(old.value)
         if after.has_retention_or_hold and self._context.meta.view.strong_config(bucket):
             raise strong_unsupported_error(bucket, "retention and legal holds")
@@ -214,7 +217,7 @@ class Classifier:
                 *(changes.describe_additions(UNCLASSIFIED, rules) for rules in (old.value, change.after)),
             )
 
-    async def _stored(self, name: str) -> _Stored:
+    async def _read_stored(self, name: str) -> _Stored:
         record = await self._records.find(name) if self._has_records() else None
         if record is not None:
             return _Stored(value=record.value, revision=record.revision)

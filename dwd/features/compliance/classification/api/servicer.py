@@ -67,12 +67,12 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
         return await self._report_changes(changes, request.reason, context, protects=not request.lower)
 
     async def SetClassRetention(self, request: pb.SetClassRetentionRequest, context: Context) -> pb.ClassChanges:
-        changes = await self._retain(self._classifier(), request)
+        changes = await self._set_retention(self._classifier(), request)
         return await self._report_changes(changes, request.reason, context, protects=not request.shorten)
 
     async def PlaceLegalHold(self, request: pb.PlaceLegalHoldRequest, context: Context) -> pb.ClassChanges:
         return await self._report_changes(
-            await self._place(self._classifier(), request, context), request.reason, context
+            await self._place_hold(self._classifier(), request, context), request.reason, context
         )
 
     async def ReleaseLegalHold(self, request: pb.ReleaseLegalHoldRequest, context: Context) -> pb.ClassChanges:
@@ -87,9 +87,9 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
             case "classify":
                 return class_changes(await self._classify(classifier, request.classify, context))
             case "retain":
-                return class_changes(await self._retain(classifier, request.retain))
+                return class_changes(await self._set_retention(classifier, request.retain))
             case "hold":
-                return class_changes(await self._place(classifier, request.hold, context))
+                return class_changes(await self._place_hold(classifier, request.hold, context))
             case _:
                 raise InvalidArgument(
                     "classification.no_change", "no change specified", hint="set one of classify, retain or hold"
@@ -135,7 +135,7 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
         data_class = None if named == NO_CLASS else parse_class(named)
         return await classifier.label(request.bucket, selector_of(request.label), data_class, lower=request.lower)
 
-    async def _retain(self, classifier: Classifier, request: pb.SetClassRetentionRequest) -> list[Change]:
+    async def _set_retention(self, classifier: Classifier, request: pb.SetClassRetentionRequest) -> list[Change]:
         if request.shorten:
             check_reason(request.reason)
         retention = Retention(
@@ -145,7 +145,9 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
         )
         return await classifier.retain(request.bucket, retention, shorten=request.shorten)
 
-    async def _place(self, classifier: Classifier, request: pb.PlaceLegalHoldRequest, context: Context) -> list[Change]:
+    async def _place_hold(
+        self, classifier: Classifier, request: pb.PlaceLegalHoldRequest, context: Context
+    ) -> list[Change]:
         hold = Hold(
             name=check_hold_name(request.name),
             data_class=parse_class(request.data_class),

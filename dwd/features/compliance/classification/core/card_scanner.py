@@ -17,7 +17,9 @@ if EDGE_BYTES < CHARACTERS_MAX + 2 * CONTEXT:
 
 
 class CardScanner:
-    """Keeps EDGE_BYTES of the stream. Each method returns the first number that it finds, masked, or nothing.
+    """Scans a stream for card numbers, keeping only its last EDGE_BYTES.
+
+    `feed` and `end` return the first number found, masked, or an empty string.
 
     `allowed` are masked numbers that do not count. Their last four digits may be stars too.
     """
