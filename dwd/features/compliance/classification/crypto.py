@@ -49,7 +49,7 @@ class LibraryFacts:
     version: str
     serves: str
     in_provider: bool = False
-    """OpenSSL's FIPS provider carries out its work."""
+    """Whether this library's operations run in OpenSSL's FIPS provider."""
 
 
 class KeyAges:
@@ -59,7 +59,11 @@ class KeyAges:
         self._meta, self._clock, self._certificate = meta, clock, certificate
 
     def oldest(self) -> Iterator[Age]:
-        """Yields the keyring, the oldest access key that works, and the certificates that last longest."""
+        """Yields the ages of the keyring and of the oldest working access key.
+
+        Then yields the lifetime of this node's certificate, and the longest remaining validity of an operator's
+        certificate.
+        """
         view, now = self._meta.view, self._clock.unix_ms()
         if (cluster := view.topology().cluster) is not None:
             since = rotated_unix_ms(self._meta, self._clock) or stamp_ms(cluster.created)
@@ -73,6 +77,7 @@ class KeyAges:
             yield Age(kind=KeyKind.CERTIFICATE, name=f"of operator {last.name}", days=days)
 
     def of_certificate(self) -> Age:
+        """Returns the total lifetime of this node's certificate."""
         life = self._certificate()
         return Age(kind=KeyKind.CERTIFICATE, name="of a node", days=(life.ends_unix_ms - life.begins_unix_ms) // DAY_MS)
 
@@ -94,7 +99,10 @@ class KeyAges:
 
 
 def libraries(provider: Provider | None) -> tuple[LibraryFacts, ...]:
-    """Describes the crypto libraries. `provider` belongs to Python's OpenSSL; its use by others is undetectable."""
+    """Describes the crypto libraries of this process.
+
+    `provider` is the FIPS provider of Python's OpenSSL. Whether the other libraries use it cannot be detected.
+    """
     import cryptography  # noqa: PLC0415 - only this verb needs their versions
     import grpc  # noqa: PLC0415
     from cryptography.hazmat.backends.openssl import backend  # noqa: PLC0415

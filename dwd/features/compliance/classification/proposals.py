@@ -40,7 +40,10 @@ class Proposal:
 
 
 def proposal_for(bucket: str, key: str, data_class: DataClass, detector: str, now_unix_ms: int) -> Proposal:
-    """Proposes the class for the key's top folder; for the whole bucket where there is none that can be shown."""
+    """Builds a proposal to classify the key's top-level folder.
+
+    It covers the whole bucket if the key has no folder, or if the folder's name is too long or contains a card number.
+    """
     folder, slash, _ = key.partition("/")
     fits = slash and len(folder) < PREFIX_CHARACTERS_MAX and mask_card_numbers(folder) == folder
     return Proposal(

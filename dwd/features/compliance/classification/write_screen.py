@@ -35,7 +35,7 @@ from dwd.runtime.tasks import Tasks
 
 UNCLASSIFIED, CARD_NUMBER = "classification.required", "classification.card_number"
 INLINE_BYTES_MAX = 8 * KIB
-"""More than this is scanned on a thread."""
+"""The most bytes that are scanned on the event loop in a row. Beyond that, a thread does the scan."""
 SAMPLES_AT_ONCE = 4
 """The detectors get no more samples while this many are pending."""
 
@@ -87,14 +87,15 @@ class WriteScreen:
         self._samples: set[asyncio.Task[None]] = set()
 
     def admit(self, bucket: str, key: str, headers: ObjectHeaders) -> bool:
+        """Checks a write's class, key and headers. Returns whether its body must be scanned for card numbers."""
         rules = self._rules_of(bucket)
         if rules is _NONE:
             return False
         require_class(rules, bucket, self._classes(bucket, key, headers))
-        return self._admit_texts(rules, bucket, key, headers, (key, *headers.system.values(), headers.content_type))
+        return self._check_texts(rules, bucket, key, headers, (key, *headers.system.values(), headers.content_type))
 
     def admit_tags(self, bucket: str, key: str, headers: ObjectHeaders) -> None:
-        self._admit_texts(self._rules_of(bucket), bucket, key, ObjectHeaders(tags=headers.tags), ())
+        self._check_texts(self._rules_of(bucket), bucket, key, ObjectHeaders(tags=headers.tags), ())
 
     def screened(self, bucket: str, key: str, headers: ObjectHeaders, body: Body, *, part: bool = False) -> Body:
         """Validates a write, and wraps its body for card number scanning and sampling where the rules require it."""
@@ -104,7 +105,7 @@ class WriteScreen:
         if self.admit(bucket, key, headers):
             body = _ScannedBody(body, CardScanner(rules.allowed), self._threads, part=part)
         if rules.detect_percent and self._rng.below(100) < rules.detect_percent:
-            body = _SampledBody(body, partial(self._offer, bucket, key, headers, rules))
+            body = _SampledBody(body, partial(self._submit_sample, bucket, key, headers, rules))
         return body
 
     async def admit_edges(self, bucket: str, edges: AsyncIterator[bytes | None]) -> None:
@@ -117,10 +118,13 @@ class WriteScreen:
                 _reject_card_number(scanner.feed(edge), "content")
         _reject_card_number(scanner.end(), "content")
 
-    def _admit_texts(
+    def _check_texts(
         self, rules: WriteRules, bucket: str, key: str, headers: ObjectHeaders, more: tuple[str, ...]
     ) -> bool:
-        """Returns whether card numbers are refused for this object."""
+        """Rejects card numbers in the metadata, the tags and `more`, if the rules forbid them for this object.
+
+        Returns whether the rules forbid them.
+        """
         if not rules.refuses_cards or DataClass.PCI in self._classes(bucket, key, headers):
             return False
         texts = (*more, *(text for pair in (*headers.user.items(), *headers.tags.items()) for text in pair))
@@ -141,14 +145,16 @@ class WriteScreen:
             rules = self._known[bucket] = write_rules_of(stored, bucket)
         return rules
 
-    def _offer(self, bucket: str, key: str, headers: ObjectHeaders, rules: WriteRules, sample: bytes) -> None:
+    def _submit_sample(self, bucket: str, key: str, headers: ObjectHeaders, rules: WriteRules, sample: bytes) -> None:
         if len(self._samples) < SAMPLES_AT_ONCE:
             with suppress(DwError):  # the node is stopping, or very busy
-                task = self._tasks.spawn(self._examine(bucket, key, headers, rules, sample), name="detect")
+                task = self._tasks.spawn(self._run_detectors(bucket, key, headers, rules, sample), name="detect")
                 self._samples.add(task)
                 task.add_done_callback(self._samples.discard)
 
-    async def _examine(self, bucket: str, key: str, headers: ObjectHeaders, rules: WriteRules, sample: bytes) -> None:
+    async def _run_detectors(
+        self, bucket: str, key: str, headers: ObjectHeaders, rules: WriteRules, sample: bytes
+    ) -> None:
         work = partial(detect, sample, whole=len(sample) < SAMPLE_BYTES, allowed=rules.allowed)
         matches = await asyncio.get_running_loop().run_in_executor(self._threads, work)
         try:
@@ -201,7 +207,7 @@ class _ScannedBody(_InspectedBody):
 class _SampledBody(_InspectedBody):
     def __init__(self, body: Body, offer: Callable[[bytes], None]) -> None:
         super().__init__(body)
-        self._offer = offer
+        self._submit_sample = offer
 
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
         sample = bytearray()
@@ -210,7 +216,7 @@ class _SampledBody(_InspectedBody):
                 sample += chunk[: SAMPLE_BYTES - len(sample)]
                 yield chunk
                 del chunk
-        self._offer(bytes(sample))
+        self._submit_sample(bytes(sample))
 
 
 def _reject_card_number(number: str, where: str) -> None:

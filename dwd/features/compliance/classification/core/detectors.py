@@ -37,7 +37,10 @@ class Detector:
 
 
 def _has_iban(sample: bytes) -> bool:
-    """Source: ISO 13616. With its first four characters moved to the end, the number leaves 1 when divided by 97."""
+    """Returns whether the sample contains an IBAN with valid check digits.
+
+    Source: ISO 13616. With its first four characters moved to the end, the number leaves 1 when divided by 97.
+    """
     for match in _IBAN.finditer(sample):
         text = match[0].replace(b" ", b"").decode()
         if len(text) == _IBAN_LENGTHS.get(match[1]):
@@ -58,7 +61,10 @@ DETECTORS = (
 
 
 def detect(sample: bytes, *, whole: bool, allowed: Collection[str] = ()) -> dict[str, DataClass]:
-    """Returns the names of the detectors that fire, each with its class. `whole`: nothing follows the sample."""
+    """Maps the name of each matching detector to the data class that it proposes.
+
+    `whole` means that the sample is the entire object.
+    """
     matches = {detector.name: detector.proposes for detector in DETECTORS if detector.finds(sample)}
     scanner = CardScanner(allowed)
     if scanner.feed(sample) or (whole and scanner.end()):

@@ -34,7 +34,10 @@ class Disposal:
         return self.data_class in strictest(_classes(classification, row))
 
     def includes_older(self, classification: Classification, older: ObjectRow) -> bool:
-        """Returns whether a version is deleted with a later one: it must have no other class that is as strict."""
+        """Returns whether an older version is deleted together with a selected later version of its key.
+
+        The older version stays if it has another class that is at least as strict as the disposed class.
+        """
         return self.data_class is None or not is_downgrade(
             _classes(classification, older), frozenset({self.data_class})
         )

@@ -27,14 +27,14 @@ async def describe_backup_copies(dr: DrContext, place: Scope, since: Stamp) -> l
         keeping = [
             f"Policy {name} {_describe_retention(policy.retention)}."
             for name, policy in all_policies
-            if _saves(policy, repo.name, place)
+            if _is_backed_up_by(policy, repo.name, place)
         ]
         rules = " ".join(keeping) or "No backup policy limits how long it is kept."
         sentences.append(f"Repository {repo.name} was not modified and may contain the data {until}. {rules}")
     return sentences
 
 
-def _saves(policy: Policy, repo: str, place: Scope) -> bool:
+def _is_backed_up_by(policy: Policy, repo: str, place: Scope) -> bool:
     scope = policy.scope
     overlap = scope.covers(place.bucket, place.prefix) or place.covers(scope.bucket or place.bucket, scope.prefix)
     return policy.repo == repo and overlap

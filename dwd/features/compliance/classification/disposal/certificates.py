@@ -36,12 +36,12 @@ class Statement:
     bucket: str
     prefix: str
     data_class: str
-    """It is empty where every class was disposed of."""
+    """The disposed data class, or an empty string if data of all classes was disposed of."""
     written_until: str
     issued: str
     versions: int
     size: int
-    """In bytes."""
+    """The total size of the deleted versions, in bytes."""
     inventory: str
     """A chain of SHA-256 over key, version and ETag of every version, in the order of their listing."""
     complete: bool
@@ -76,6 +76,7 @@ class Certificates:
         self._records = Records(KIND, Certificate, meta=meta, clock=clock)
 
     async def keep(self, certificate: Certificate, fence: Fence) -> None:
+        """Stores the certificate under its job's name."""
         await self._records.put(certificate.job, certificate, fence=fence)
 
     async def require(self, job: str) -> Certificate:

@@ -98,7 +98,10 @@ async def wait_for_collector(
 
 
 async def _end_pins(ask_pins: AskPins, blocks: tuple[BlockId, ...], owners: Sequence[str]) -> set[BlockId]:
-    """Ends the pins of these buckets on the blocks. Returns the blocks that other buckets are known to pin."""
+    """Releases the pins that reads of these buckets hold on the blocks.
+
+    A pin delays garbage collection. Returns the blocks that other buckets are known to pin.
+    """
     try:
         return set((await ask_pins(PinQuery(blocks=blocks, disposed_buckets=tuple(owners)))).pinned)
     except DwError:
@@ -106,7 +109,7 @@ async def _end_pins(ask_pins: AskPins, blocks: tuple[BlockId, ...], owners: Sequ
 
 
 async def wait_for_repairs(job: RunningJob) -> None:
-    """Waits until no reader of a since-collected block can still write one of its fragments."""
+    """Waits until no repair that read a block before its deletion can still write a fragment of that block."""
     why = f"{BLOCK_COPY_SECONDS_MAX:.0f} seconds to pass, so that no running repair can rewrite the deleted data"
     for _ in range(round(BLOCK_COPY_SECONDS_MAX / REPORT_SECONDS) + 1):
         await job.report(blocker=why)
@@ -121,9 +124,10 @@ async def purge_devices(
     devices: set[DeviceId],
     owners: Sequence[str],
 ) -> tuple[set[DeviceId], set[DeviceId]]:
-    """Waits until the devices have purged these buckets.
+    """Waits until the devices have erased the deleted data of these buckets from their volumes.
 
-    Returns those that cannot (lost, read-only or too old), and those on which orphans of the buckets remain.
+    Returns the devices that cannot do so (lost, read-only or too old), and the devices that still hold orphaned
+    fragments of the buckets.
     """
     waiting, unable, with_orphans = dict.fromkeys(devices, ""), set[DeviceId](), set[DeviceId]()
 

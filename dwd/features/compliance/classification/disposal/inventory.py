@@ -64,7 +64,7 @@ class Inventory:
     unnoted: int = 0
     """Versions beyond VERSIONS_MAX."""
     stricter: int = 0
-    """Older versions that stay for their own class."""
+    """The number of older versions that are kept because they have another class that is at least as strict."""
     lenders: tuple[str, ...] = ()
     """Other buckets in which some of the blocks were first stored."""
     remote: int = 0
@@ -93,11 +93,11 @@ class Noted:
 
 @dataclass(slots=True, kw_only=True)
 class _Locations:
-    """Where the versions of a page lie."""
+    """The blocks and buckets that store the versions of one listing page."""
 
     blocks: set[BlockId] = field(default_factory=set)
     contents: set[BlockId] = field(default_factory=set)
-    """The members, and the blocks that are no bundles."""
+    """The IDs of bundle members (small objects that share a block), and of blocks that are not bundles."""
     remote: set[BlockId] = field(default_factory=set)
     owners: set[str] = field(default_factory=set)
 
@@ -127,7 +127,7 @@ class Stock:
             self._older.update(record.value.older)
 
     def is_recorded(self, row: ObjectRow) -> bool:
-        """Returns whether the version was noted, whatever its tags are now."""
+        """Returns whether the inventory lists this version, whatever its tags are now."""
         return bool(self._tagged) and ((name := _hash_version(row)) in self._tagged or name in self._older)
 
     def classification_digest(self) -> bytes:
@@ -160,6 +160,7 @@ class Stock:
         return record.value if record else None
 
     async def keep(self, inventory: Inventory) -> None:
+        """Saves the inventory in the control group."""
         await self._inventories.put(self._name, inventory, fence=self._job.fence)
 
     async def add(self, inventory: Inventory, page: Page) -> Inventory:
@@ -216,7 +217,10 @@ class Stock:
         return count
 
     async def clear(self) -> None:
-        """Removes all records, the inventory first, so that no successor certifies from a partial block list."""
+        """Removes all of the job's records.
+
+        The inventory goes first, so that a later runner cannot issue a certificate from a partial block list.
+        """
         await self._inventories.remove(self._name, fence=self._job.fence)
         await self._noted.trim(0, prefix=f"{self._name}/", fence=self._job.fence)
 

@@ -52,7 +52,10 @@ MARKERS_AT_ONCE = 16
 
 @frozen
 class DisposalKind:
-    """The disposal job. `backups` describes the backups that may hold data written to a scope since a time."""
+    """The job that permanently deletes data and certifies the deletion.
+
+    `backups` takes a scope and a time, and describes the backups that may hold data written there since then.
+    """
 
     cluster: ClusterId
     objects: Context
@@ -102,7 +105,7 @@ class DisposalKind:
         disposal, listing = self._read(job.arguments)
         stock = Stock(job, listing, disposal)
         try:
-            await (self._build_inventory, self._delete, self._collect, self._certify)[job.step](job, stock)
+            await (self._build_inventory, self._delete, self._collect_garbage, self._certify)[job.step](job, stock)
         except (Conflict, NotFound) as error:
             if error.code.startswith(("disposal.", "emptying.", "objects.no_such_bucket")):
                 await stock.clear()  # the job fails, so nobody else would
@@ -125,7 +128,7 @@ class DisposalKind:
         if job.cursor:
             inventory = from_json(Inventory, job.cursor)
         else:
-            await self._bucket(job, listing)  # refreshes this node's copy of the classes
+            await self._require_bucket(job, listing)  # refreshes this node's copy of the classes
             until = await time_of_shards(job, listing)
             inventory = Inventory(
                 until=until, as_of_ms=listing.clock.unix_ms(), classes=stock.classification_digest(), named=True
@@ -134,7 +137,7 @@ class DisposalKind:
         await wait_for_older_objects(job, listing)
         more = True
         while more:
-            page = await listing.page(await self._bucket(job, listing), inventory.key, inventory.version)
+            page = await listing.page(await self._require_bucket(job, listing), inventory.key, inventory.version)
             inventory, more = await stock.add(inventory, page), page.more
             await job.report(done=inventory.versions, cursor=to_json(inventory) if more else None)
         if not inventory.versions:
@@ -158,7 +161,7 @@ class DisposalKind:
         await Walk(job, listing, created=int(job.plan.details), chosen=partial(stock.should_delete, inventory)).run()
         key, version, more, left = "", 0, True, 0
         while more:
-            page = await listing.page(await self._bucket(job, listing), key, version)
+            page = await listing.page(await self._require_bucket(job, listing), key, version)
             rows = await stock.select_versions(inventory, page)
             key, version, more, left = page.key, page.version, page.more, left + len(rows)
             if left > inventory.kept or any(stock.should_delete(inventory, row) for row in rows):
@@ -182,7 +185,7 @@ class DisposalKind:
         _, listing = self._read(job.arguments)
         page, going = Page(rows=(), more=True, key=""), ""
         while page.more:
-            bucket = await self._bucket(job, listing)
+            bucket = await self._require_bucket(job, listing)
             page, keys = await listing.page(bucket, page.key, page.version), list[str]()
             for row, goes in zip(
                 page.rows, await collect_yielding(stock.should_delete(inventory, r) for r in page.rows), strict=True
@@ -196,7 +199,7 @@ class DisposalKind:
             )
             await job.report()
 
-    async def _collect(self, job: RunningJob, stock: Stock) -> None:
+    async def _collect_garbage(self, job: RunningJob, stock: Stock) -> None:
         """Rewrites bundles and waits for garbage collection, until the copy count and the shards stop changing.
 
         A concurrently deleted copy, or a shard split or merge, may leave bytes that the last rewrite missed.
@@ -239,7 +242,9 @@ class DisposalKind:
         (disposal, listing), inventory = self._read(job.arguments), await _require_inventory(stock)
         traces, place = await self._purge(job, stock, inventory), disposal.place
         backups = await self.backups(Scope(bucket=place.bucket, prefix=place.prefix), inventory.oldest or Stamp(0))
-        remains = proof.describe_remaining(inventory, traces, backups=backups, regions=self._regions(place.bucket))
+        remains = proof.describe_remaining(
+            inventory, traces, backups=backups, regions=self._list_other_regions(place.bucket)
+        )
         restores = [name async for name in find_concurrent_restores(listing, job.id, inventory.until)]
         row, now = (await listing.meta.read(GetJob(job=job.id), deadline=listing.soon())).job, listing.clock.unix_ms()
         statement = Statement(
@@ -280,10 +285,10 @@ class DisposalKind:
         about = (subjects.bucket(statement.bucket),)
         await job.record(RecordEvent(kind="class.disposed", text=f"The job disposed of {what}", about=about))
 
-    async def _bucket(self, job: RunningJob, listing: Listing) -> BucketRow:
+    async def _require_bucket(self, job: RunningJob, listing: Listing) -> BucketRow:
         return await listing.require_same_bucket(int(job.plan.details))
 
-    def _regions(self, bucket: str) -> list[str]:
+    def _list_other_regions(self, bucket: str) -> list[str]:
         view = self.objects.meta.view
         federation = view.federation()
         if federation is None or not view.shared_bucket_id(bucket):
@@ -329,7 +334,7 @@ async def _require_inventory(stock: Stock) -> Inventory:
 async def find_concurrent_restores(listing: Listing, disposal: JobId, began: Stamp) -> AsyncIterator[str]:
     """Finds the restores that may have brought back what a disposal has deleted.
 
-    Yields their names. The disposal has waited for earlier ones, but copies made by `--overwrite` count as new.
+    Yields job names. The disposal waited for earlier restores, but copies made by `--overwrite` count as new data.
     """
     place, before, more = listing.spec, NEWEST, True
     while more:

@@ -84,8 +84,8 @@ def describe_erased(inventory: Inventory, traces: Traces) -> Iterator[str]:
 def describe_remaining(
     inventory: Inventory, traces: Traces, *, backups: Sequence[str], regions: Sequence[str]
 ) -> Iterator[str]:
-    yield from _versions_left(inventory)
-    yield from _bytes_left(inventory, traces)
+    yield from _describe_versions_left(inventory)
+    yield from _describe_bytes_left(inventory, traces)
     if inventory.sampled:
         yield f"Only the first {inventory.blocks:,} blocks were looked up on the devices."
     if traces.archived:
@@ -116,7 +116,7 @@ def describe_remaining(
     yield "Copies created by clients, mirrors or copy jobs are not tracked."
 
 
-def _bytes_left(inventory: Inventory, traces: Traces) -> Iterator[str]:
+def _describe_bytes_left(inventory: Inventory, traces: Traces) -> Iterator[str]:
     if traces.shared:
         yield (
             f"The devices still store {counted(traces.shared, 'block')} with data from these versions, "
@@ -147,7 +147,7 @@ def _bytes_left(inventory: Inventory, traces: Traces) -> Iterator[str]:
         )
 
 
-def _versions_left(inventory: Inventory) -> Iterator[str]:
+def _describe_versions_left(inventory: Inventory) -> Iterator[str]:
     if inventory.kept:
         yield (
             f"A lock, retention period or legal hold protects {counted(inventory.kept, 'other version')} in this "
