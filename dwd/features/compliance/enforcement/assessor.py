@@ -57,14 +57,17 @@ class Assessor:
         self.store = CheckStore(meta=meta, clock=clock)
         self._lock = asyncio.Lock()
         self._logged: dict[Scope, tuple[int, int]] = {}
-        """The times of this process's last successful write and last confirmation."""
+        """For each scope, when this process last saved its status and last logged a confirmation, in Unix ms."""
 
     async def probe(self, check: CheckId, scope: Scope) -> CheckFinding | None:
         """Runs a check's probe. Errors become findings and are never raised."""
-        return await _attempt(self._checks[check].probe(scope)) if check in self._checks else _UNKNOWN
+        return await _run_check_step(self._checks[check].probe(scope)) if check in self._checks else _UNKNOWN
 
     async def assess(self, scope: Scope, *, test: bool = False) -> ScopeStatus:
-        """Runs the probes and the due self-tests, or all with `test`. Raises control group errors."""
+        """Runs a scope's probes and due self-tests, and saves the results.
+
+        With `test`, every self-test counts as due. Raises control group errors.
+        """
         async with self._lock:
             old = await self.store.find(scope) if test else self.store.find_cached(scope)
             is_recent = old is not None and self._clock.unix_ms() - old.value.looked_ms <= OUTAGE_MS
@@ -96,7 +99,12 @@ class Assessor:
                 self._log_gap(old, now)
                 for status in old.value.current(now):
                     self._audit.note(
-                        replace(_event(STATE_CHANGED, status, now), before=status.state, after="", detail=NOT_ENABLED)
+                        replace(
+                            _build_audit_event(STATE_CHANGED, status, now),
+                            before=status.state,
+                            after="",
+                            detail=NOT_ENABLED,
+                        )
                     )
 
     async def _save_status(
@@ -110,24 +118,29 @@ class Assessor:
         # The events of another process's write may be lost, and a write that failed here may have committed.
         confirm = old is not None and (old.value.looked_ms != written_ms or now - confirmed_ms >= RETEST_MS)
         if confirm or old is None or old.value.standings != standings or now - old.value.looked_ms >= CONFIRM_MS:
-            changed = [result for result in status.standings if _differs(before.get(result.check), result)]
+            changed = [result for result in status.standings if _has_changed(before.get(result.check), result)]
             await self.store.write(scope, old, status, *_build_events(changed, before))
             self._log_gap(old, now)
             for result in changed:
                 was = before[result.check].state if result.check in before else ""
-                self._audit.note(replace(_event(STATE_CHANGED, result, now), before=was))
+                self._audit.note(replace(_build_audit_event(STATE_CHANGED, result, now), before=was))
             if old and confirm:
                 self._audit.note(_build_confirmation(status, max(now, old.value.looked_ms + 1)))
             self._logged[scope] = now, now if confirm else confirmed_ms
         return status
 
     def _log_gap(self, old: Kept[ScopeStatus] | None, now_ms: int) -> None:
-        """Logs the start of the gap after a stale status, because reports compare the history with the audit log."""
+        """Writes audit events for the checks that became "not assessed" because their stored status went stale.
+
+        Reports compare the history with the audit log, so both must show the gap.
+        """
         if old is not None:
             for previous, current in zip(old.value.standings, old.value.current(now_ms), strict=True):
                 if current.state is not previous.state:
                     self._audit.note(
-                        replace(_event(STATE_CHANGED, current, old.value.looked_ms + 1), before=previous.state)
+                        replace(
+                            _build_audit_event(STATE_CHANGED, current, old.value.looked_ms + 1), before=previous.state
+                        )
                     )
 
     async def _check_status(self, check: CheckId, scope: Scope, old: CheckStatus | None, *, test: bool) -> CheckStatus:
@@ -140,7 +153,7 @@ class Assessor:
         now = self._clock.unix_ms()
         if old and not test and 0 <= now - old.tested_ms < (RETEST_MS if old.state is State.ENFORCED else RETRY_MS):
             return old
-        result = await _attempt(self._checks[check].self_test(scope))
+        result = await _run_check_step(self._checks[check].self_test(scope))
         if isinstance(result, str):
             tested = CheckStatus(
                 check=check, scope=scope, state=State.ENFORCED, since_ms=0, proof=result, tested_ms=now
@@ -148,11 +161,11 @@ class Assessor:
         else:
             tested = replace(_status_from_finding(check, scope, result), tested_ms=now)
         outcome = Outcome.OK if tested.state is State.ENFORCED else Outcome.FAILED
-        self._audit.note(replace(_event(SELF_TEST, tested, now), outcome=outcome))
+        self._audit.note(replace(_build_audit_event(SELF_TEST, tested, now), outcome=outcome))
         return tested
 
 
-async def _attempt(step: Awaitable[T]) -> T | CheckFinding:
+async def _run_check_step(step: Awaitable[T]) -> T | CheckFinding:
     try:
         async with asyncio.timeout(STEP_SECONDS):
             return await step
@@ -184,7 +197,7 @@ def _with_since(new: CheckStatus, before: Mapping[CheckId, CheckStatus], now_ms:
     return replace(new, since_ms=old.since_ms if old and old.state is new.state else now_ms)
 
 
-def _differs(old: CheckStatus | None, new: CheckStatus) -> bool:
+def _has_changed(old: CheckStatus | None, new: CheckStatus) -> bool:
     return old is None or (old.state, old.why) != (new.state, new.why)
 
 
@@ -212,7 +225,7 @@ def _build_confirmation(status: ScopeStatus, at_ms: int) -> AuditEvent:
     )
 
 
-def _event(action: str, status: CheckStatus, now_ms: int) -> AuditEvent:
+def _build_audit_event(action: str, status: CheckStatus, now_ms: int) -> AuditEvent:
     return AuditEvent(
         at_ms=now_ms,
         kind=Kind.SYSTEM,

@@ -37,12 +37,18 @@ from dwd.meta.records import Kept, Records, zero_padded_name
 
 STATUSES, HISTORY, SEARCHES = "compliance.sheet", "compliance.history", "compliance.search"
 ENTRIES_KEPT = 2_000
-"""The limit for one scope. Only a change adds an entry, and the audit log keeps all changes for its whole retention."""
+"""The most history entries kept for one scope.
+
+Only a change adds an entry, and the audit log keeps all changes for its whole retention.
+"""
 CLUSTER = "*"
 
 
 class CheckStore:
-    """Every method except `find_cached` raises the errors of a call to the control group."""
+    """Stores the status and history of compliance checks.
+
+    Every method except `find_cached` raises the errors of a call to the control group.
+    """
 
     def __init__(self, *, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
@@ -106,7 +112,10 @@ class CheckStore:
         return periods
 
     async def enabled_since(self, scope: Scope) -> int:
-        """Returns when this very scope was last enabled, as far as its history goes back; 0 if it is not enabled."""
+        """Returns when the framework was last enabled for exactly this scope, or 0 if it is not enabled.
+
+        The result is never earlier than the oldest retained history entry.
+        """
         since = 0
         async for record in self._entries.each(folder_of(scope)):
             since = (since or record.value.at_ms) if record.value.marks or record.value.gap else 0

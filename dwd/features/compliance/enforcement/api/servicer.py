@@ -53,7 +53,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
         scope = _parse_scope(request)
         await enable(self._context, scope, by=str(peer_of(context)), reason=request.reason)
         await self._sessions.sign_in(str(peer_of(context)))  # an old session may still be stored
-        return _status((await self._assessor.assess(scope, test=True)).standings)
+        return _encode_status((await self._assessor.assess(scope, test=True)).standings)
 
     async def DisableFramework(self, request: pb.FrameworkRequest, context: Context) -> pb.DisableFrameworkReply:
         scope = _parse_scope(request)
@@ -61,20 +61,20 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
         return pb.DisableFrameworkReply(title=title_of(scope))
 
     async def GetComplianceStatus(self, request: pb.ComplianceStatusRequest, context: Context) -> pb.ComplianceStatus:
-        enabled, now = await self._enabled(), self._context.clock.unix_ms()
+        enabled, now = await self._read_enabled_scopes(), self._context.clock.unix_ms()
         by_scope = {
             scope: tuple(unassessed(check, scope, NOBODY_LOOKED) for check in checks_of(scope.framework))
             for scope in enabled
         }
         by_scope |= {status.scope: status.current(now) for status in await self._assessor.store.statuses()}
-        return _status(check for scope in _filter_scopes(by_scope, request) for check in by_scope[scope])
+        return _encode_status(check for scope in _filter_scopes(by_scope, request) for check in by_scope[scope])
 
     async def RunSelfTests(self, request: pb.ComplianceStatusRequest, context: Context) -> pb.ComplianceStatus:
-        if not (scopes := _filter_scopes(await self._enabled(), request)):
+        if not (scopes := _filter_scopes(await self._read_enabled_scopes(), request)):
             hint = "enable one with `dwctl compliance enable`"
             raise NotFound("compliance.not_enabled", "nothing to test: no matching framework is enabled", hint=hint)
         statuses = [await self._assessor.assess(scope, test=True) for scope in scopes]
-        return _status(check for status in statuses for check in status.standings)
+        return _encode_status(check for status in statuses for check in status.standings)
 
     async def SignIn(self, request: pb.SignInRequest, context: Context) -> pb.SignInReply:
         sessions, who = self._sessions, str(peer_of(context))
@@ -85,7 +85,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
         purpose = _parse_enum(Purpose, request.purpose, "purpose") if request.purpose else None
         access = self._access
         return _describe_holder(
-            request.id, await access.assign(request.id, request.person, purpose, by=self._person(context))
+            request.id, await access.assign(request.id, request.person, purpose, by=self._identify_caller(context))
         )
 
     async def ListKeyHolders(self, request: pb.ListKeyHoldersRequest, context: Context) -> pb.ListKeyHoldersReply:
@@ -94,7 +94,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
 
     async def AddGrant(self, request: pb.GrantRequest, context: Context) -> pb.AccessGrant:
         spec = _parse_grant(
-            request, request.person, _parse_enum(Purpose, request.purpose, "purpose"), self._person(context)
+            request, request.person, _parse_enum(Purpose, request.purpose, "purpose"), self._identify_caller(context)
         )
         return self._describe_grant(await self._access.grant(spec, request.seconds))
 
@@ -105,7 +105,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
         return self._describe_grant(await self._access.revoke(request.id))
 
     async def OpenBreakGlass(self, request: pb.GrantRequest, context: Context) -> pb.AccessGrant:
-        by = self._person(context)
+        by = self._identify_caller(context)
         spec = _parse_grant(request, request.person or by, Purpose.EMERGENCY, by)
         return self._describe_grant(await self._access.break_glass(spec, request.seconds))
 
@@ -116,12 +116,12 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
         return self._describe_grant(await self._access.close(request.id))
 
     async def ReviewBreakGlass(self, request: pb.ReviewBreakGlassRequest, context: Context) -> pb.AccessGrant:
-        access, by = self._access, self._person(context)
+        access, by = self._access, self._identify_caller(context)
         return self._describe_grant(
             await access.review(request.id, justified=request.justified, note=request.note, by=by)
         )
 
-    async def _enabled(self) -> tuple[Scope, ...]:
+    async def _read_enabled_scopes(self) -> tuple[Scope, ...]:
         return Switches((await read_snapshot(self._context)).texts()).scopes
 
     async def _list_grants(self, records: VerifiedRecords[Grant], bucket: str) -> pb.ListGrantsReply:
@@ -129,8 +129,11 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
             grants=[self._describe_grant(grant) async for _, grant in records.each(bucket and f"{bucket}/")]
         )
 
-    def _person(self, context: Context) -> str:
-        """Returns the caller's person. A token maps to its holder or creator, so it cannot enable self-review."""
+    def _identify_caller(self, context: Context) -> str:
+        """Returns the name of the person who makes the call.
+
+        A token counts as its holder or creator, so that nobody can use a token to review their own access.
+        """
         peer = peer_of(context)
         if holder := self._access.person(str(peer), peer.name):
             return holder.person
@@ -192,7 +195,7 @@ def _describe_holder(credential: str, holder: Holder) -> pb.KeyHolder:
     )
 
 
-def _status(standings: Iterable[CheckStatus]) -> pb.ComplianceStatus:
+def _encode_status(standings: Iterable[CheckStatus]) -> pb.ComplianceStatus:
     return pb.ComplianceStatus(
         checks=[
             pb.CheckStanding(

@@ -35,7 +35,7 @@ class AccessChecks:
 
     async def verify_anonymous(self, scope: Scope) -> str:
         answer = await self.canary.s3(
-            Persona.STRANGER, await pick_test_bucket(self.view, scope), read(), plain=self._plain
+            Persona.STRANGER, await pick_test_bucket(self.view, scope), read(), plain=self._lacks_tls
         )
         return answer.require(CheckId.ANONYMOUS, "an unsigned read")
 
@@ -87,12 +87,12 @@ class AccessChecks:
         bucket, limit = await pick_test_bucket(self.view, scope), LIMITS[Detector.BRUTE_FORCE].of(self.view.topology())
         with self.canary.issue_temporary_keys(Persona.GRANTED, bucket) as keys, self.lockout_trial(keys.access_key):
             for _ in range(limit):
-                await self.canary.send(replace(keys, secret_key=NAME), bucket, read(), plain=self._plain)
-            answer = await self.canary.send(keys, bucket, read(), plain=self._plain)
+                await self.canary.send(replace(keys, secret_key=NAME), bucket, read(), plain=self._lacks_tls)
+            answer = await self.canary.send(keys, bucket, read(), plain=self._lacks_tls)
         return answer.require(LOCKED_OUT, f"the correct secret after {limit} wrong ones")
 
     @property
-    def _plain(self) -> bool:
+    def _lacks_tls(self) -> bool:
         """Whether this node lacks TLS. Checks that run before the TLS check can then be tested over plain HTTP."""
         return self.canary.endpoint.pin is None
 

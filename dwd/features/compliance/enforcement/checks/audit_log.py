@@ -42,14 +42,17 @@ class AuditChecks:
     watch: SettingsWatch
 
     async def probe_recording(self, _scope: Scope) -> CheckFinding | None:
-        """Checks recording. An unavailable audit log is no violation, because access is refused meanwhile."""
+        """Reports "not assessed" while the audit log is unavailable.
+
+        That is not a violation, because access is refused meanwhile.
+        """
         if self.audit.available():
             return None
         return CheckFinding(state=State.NOT_ASSESSED, why="the audit log is unavailable", hint="run `dwctl doctor`")
 
     async def verify_access(self, scope: Scope) -> str:
         bucket, began = await pick_test_bucket(self.view, scope), self.clock.unix_ms()
-        with self._log_down_for_canaries():
+        with self._simulate_audit_outage():
             delete = await self.canary.s3(Persona.GRANTED, bucket, S3Request(method="DELETE", key=self_test_key()))
             _ = delete.require(CheckId.AUDIT_ACCESS, "a deletion that could not be recorded")
             unrecorded = await self.canary.s3(Persona.OWNER, bucket, read())
@@ -90,7 +93,7 @@ class AuditChecks:
         return f"{proof}, and a forged value in a copy of the settings was detected"
 
     @contextmanager
-    def _log_down_for_canaries(self) -> Iterator[None]:
+    def _simulate_audit_outage(self) -> Iterator[None]:
         real = self.middleware.witness
         self.middleware.witness = real and _SelfTestHook(real, RequestAuditor(_DownAuditLog(), self.clock))
         try:
@@ -107,7 +110,7 @@ async def plan_setting_change(canary: SelfTestClient, setting: AnySetting, value
 
 class _DownAuditLog:
     def note(self, event: AuditEvent | bytes) -> None:
-        """Keeps nothing."""
+        """Discards the event."""
 
     async def record(self, event: AuditEvent | bytes) -> None:  # noqa: ARG002 - nothing is recorded
         raise Unavailable("audit.unavailable", "the audit log has no quorum")
@@ -117,21 +120,24 @@ class _DownAuditLog:
 
 
 class _SelfTestHook:
-    """Gives the self-test its own audit hook. Its refusal becomes a 403, so that the test uses no error budget."""
+    """Routes self-test requests to a separate audit hook, and all other requests to the real hook.
+
+    An Unavailable error from the separate hook becomes a 403, so that the test uses no error budget.
+    """
 
     def __init__(self, real: AuditHook, of_canaries: AuditHook) -> None:
         self._real, self._of_canaries = real, of_canaries
 
     async def begin(self, request: Request) -> None:
-        with self._hook(request) as hook:
+        with self._select_hook(request) as hook:
             await hook.begin(request)
 
     async def conclude(self, request: Request) -> None:
-        with self._hook(request) as hook:
+        with self._select_hook(request) as hook:
             await hook.conclude(request)
 
     @contextmanager
-    def _hook(self, request: Request) -> Iterator[AuditHook]:
+    def _select_hook(self, request: Request) -> Iterator[AuditHook]:
         if not request.canary:
             yield self._real
             return

@@ -1,7 +1,7 @@
 """The checks of data classes and of card numbers.
 
 A self-test's write carries a precondition that cannot hold, so it stores nothing even where it is not refused. No
-self-test tries to delete a real version: it asks the guard that all deletions ask.
+self-test tries to delete a real version: it only calls the check that every deletion must pass.
 """
 
 from __future__ import annotations
@@ -76,12 +76,12 @@ class ClassChecks:
 
     async def verify_retention(self, scope: Scope) -> str:
         now = self.objects.clock.unix_ms()
-        async for bucket, classification, label in self._labels(scope):
+        async for bucket, classification, label in self._iter_labels(scope):
             classes = frozenset({label.data_class})
             if classification.hold_on(classes) or classification.kept_until(classes, now):
                 what = f"deleting a new version of {label.data_class} data in {bucket}"
                 with expect_refusal(what, "classification.held", "classification.retained"):
-                    require_deletable(classification, _version(bucket, label, now), now)
+                    require_deletable(classification, _make_test_version(bucket, label, now), now)
                 return f"the deletion check rejected {what}"
         raise Unavailable(
             "compliance.nothing_kept",
@@ -129,15 +129,18 @@ class ClassChecks:
                 )
         return "a card number was masked in a log line, an error and an audit record"
 
-    async def _labels(self, scope: Scope) -> AsyncIterator[tuple[str, Classification, Label]]:
+    async def _iter_labels(self, scope: Scope) -> AsyncIterator[tuple[str, Classification, Label]]:
         async for row in buckets_of(self.view, scope):
             classification = self.view.classification(row.name)
             for label in classification.labels:
                 yield row.name, classification, label
 
     async def _find_non_pci(self, scope: Scope) -> AsyncIterator[tuple[str, Label]]:
-        """Yields non-PCI locations. Classified ones come first, since SOC 2 rejects the others earlier."""
-        async for bucket, classification, label in self._labels(scope):
+        """Yields the locations that are not classified as PCI data.
+
+        Classified locations come first, because SOC 2 rejects unclassified writes before the scan for card numbers.
+        """
+        async for bucket, classification, label in self._iter_labels(scope):
             if DataClass.PCI not in classification.classes_of(label.prefix + self_test_key(), _tags(label)):
                 yield bucket, label
         async for row in buckets_of(self.view, scope):
@@ -174,7 +177,7 @@ def _tags(label: Label) -> dict[str, str]:
     return dict([label.tag]) if label.tag else {}
 
 
-def _version(bucket: str, label: Label, now_unix_ms: int) -> ObjectRow:
+def _make_test_version(bucket: str, label: Label, now_unix_ms: int) -> ObjectRow:
     return ObjectRow(
         bucket=bucket,
         key=label.prefix + self_test_key(),

@@ -46,7 +46,7 @@ class ContinuityChecks:
     async def verify_backups(self, scope: Scope) -> str:
         """Tests that removing the last backup policy is refused. The call is only checked, never executed."""
         names = [name for name, _ in self.safeguards.policies_of(scope.bucket)]
-        answer = await self.canary.call("Backups/RemoveBackupPolicy", {"name": _first(names)})
+        answer = await self.canary.call("Backups/RemoveBackupPolicy", {"name": _require_first(names)})
         return answer.require(CheckId.BACKUPS, "removing the last backup policy")
 
     async def probe_drills(self, _scope: Scope) -> CheckFinding | None:
@@ -62,7 +62,7 @@ class ContinuityChecks:
         return None
 
     async def verify_drills(self, _scope: Scope) -> str:
-        answer = await self.canary.call("Drills/ScheduleDrill", {"scenario": _first(self.safeguards.drills())})
+        answer = await self.canary.call("Drills/ScheduleDrill", {"scenario": _require_first(self.safeguards.drills())})
         return answer.require(CheckId.DRILLS, "removing the last drill schedule")
 
     async def probe_availability(self, scope: Scope) -> CheckFinding | None:
@@ -105,7 +105,7 @@ class ContinuityChecks:
         return self.clock.unix_ms() - unix_ms > days * DAY_MS
 
 
-def _first(names: list[str]) -> str:
+def _require_first(names: list[str]) -> str:
     if not names:
         raise Unavailable("compliance.came_between", "the resource under test was removed concurrently")
     return names[0]

@@ -49,7 +49,7 @@ class CryptoChecks:
     async def probe_key_age(self, _: Scope) -> CheckFinding | None:
         for age in self.ages.oldest():
             if age.too_old:
-                return _too_old(age)
+                return _make_age_violation(age)
         return self.elsewhere(CheckId.KEY_AGE)
 
     async def verify_key_age(self, scope: Scope) -> str:
@@ -87,13 +87,13 @@ class CryptoChecks:
 
 
 def own_violations(ages: KeyAges, *, signature_v2: bool) -> dict[str, CheckFinding]:
-    """Returns, by check, what only this node can see."""
+    """Returns the violations in this node's own configuration, by check. Other nodes cannot detect them."""
     violations: dict[str, CheckFinding] = {CheckId.ALGORITHMS: _WEAK_SIGNATURES} if signature_v2 else {}
     if (age := ages.of_certificate()).too_old:
-        violations[CheckId.KEY_AGE] = _too_old(age)
+        violations[CheckId.KEY_AGE] = _make_age_violation(age)
     return violations
 
 
-def _too_old(age: Age) -> CheckFinding:
+def _make_age_violation(age: Age) -> CheckFinding:
     why = f"the {age.kind} {age.name} exceeds the {AGE_DAYS_MAX[age.kind]} days that the policy allows"
     return violation(why, RENEWALS[age.kind])

@@ -27,7 +27,7 @@ from dwd.objects.context import Context
 
 ROWS_A_STEP, PAGES_A_STEP = 65_536, 200
 REPEAT_MS = DAY_MS
-"""A search of several steps is repeated after so long. A shorter one is repeated by every self-test."""
+"""The interval between searches that take several steps. A search of one step is repeated by every self-test."""
 _PLAIN = (b"[]", f"[{FORMAT:02X}{Scheme.NONE:02X}]".encode())
 _UNFINISHED = "the search for unencrypted objects is still running"
 _WAIT = "wait for the search to finish"
@@ -39,7 +39,7 @@ class PlaintextSearch:
     objects: Context
 
     async def probe(self, scope: Scope) -> CheckFinding | None:
-        """Advances a running search by one step. Without one, it makes no remote call."""
+        """Advances a running search by one step. If no search is running, it makes no remote call."""
         known = self._records().read_local(self.objects.meta.view, folder_of(scope))
         if not known or not known[0].value.is_running:
             return None
@@ -49,7 +49,10 @@ class PlaintextSearch:
         return None if search.clean_ms else CheckFinding(state=State.NOT_ASSESSED, why=_UNFINISHED, hint=_WAIT)
 
     async def prove(self, scope: Scope) -> str:
-        """Returns what the last whole search saw. Raises NotRefused, and Unavailable until a search has ended."""
+        """Advances the search, and describes the last complete search that found no plaintext.
+
+        Raises NotRefused if plaintext was found, and Unavailable until a search has finished.
+        """
         search = await self._advance(scope, begin=True)
         if search.found:
             raise NotRefused("compliance.unencrypted", _describe_plaintext(search), hint=_STORE_AGAIN)
@@ -67,14 +70,14 @@ class PlaintextSearch:
             is_due = old.clean_steps <= 1 or not 0 <= now_ms - old.clean_ms < REPEAT_MS
             search = old.mark_started(now_ms) if begin and is_due and not old.is_running else old
             if search.is_running:
-                search = await self._step(scope, search)
+                search = await self._scan_pages(scope, search)
             if search != old:
                 await records.put(name, search, expected=record.revision if record else ABSENT)
             return search
 
         return await retry_on_conflict(f"{SEARCHES}/{name}", attempt)
 
-    async def _step(self, scope: Scope, search: Search) -> Search:
+    async def _scan_pages(self, scope: Scope, search: Search) -> Search:
         """Scans a bounded number of pages. It stops before a page with plaintext, so the next step rechecks it."""
         meta, clock, pages, rows_max = self.objects.meta, self.objects.clock, 0, search.rows + ROWS_A_STEP
         async for row in buckets_of(meta.view, scope):

@@ -28,9 +28,9 @@ from dwd.features.intrusion.wiring import intrusion_worker
 
 @frozen(kw_only=False)
 class SampledCheck:
-    """Implements `Check`. Its proof names the node, so that no report claims more.
+    """Implements `Check`. The self-test's result names the tested node, so that no report claims a wider test.
 
-    A check without a probe rests on its enforcer alone.
+    A check without a probe relies only on the code that rejects requests.
     """
 
     node: str
@@ -66,7 +66,7 @@ def all_checks(
         reader=log.reader,
         watch=watch,
     )
-    crypto = _crypto_checks(context, watch)
+    crypto = _build_crypto_checks(context, watch)
     continuity = ContinuityChecks(dr=dr_context(context), clock=clock, canary=canary, safeguards=safeguards)
     data, classes = DataChecks(view=view, objects=objects, canary=canary), ClassChecks(view=view, objects=objects)
     reviews, incidents = review_watch(context), Incidents(context.meta, clock)
@@ -102,7 +102,7 @@ def all_checks(
     }
 
 
-def _crypto_checks(context: FeatureContext, watch: SettingsWatch) -> CryptoChecks:
+def _build_crypto_checks(context: FeatureContext, watch: SettingsWatch) -> CryptoChecks:
     return CryptoChecks(
         ages=key_ages(context),
         cluster=context.cluster,
