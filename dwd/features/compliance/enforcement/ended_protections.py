@@ -50,14 +50,14 @@ class EndedProtections:
         after = max([self._searched, *(cursor.value.event for cursor in self._cursors.read_local(view))])
         page = view.events(ListEvents(after=after, kinds=(ENDED,), limit=EVENTS_A_TURN))
         for event in page.events:
-            await self._audit.record(_event(event))
+            await self._audit.record(_to_audit_event(event))
         if page.events:
             await self._cursors.put(_ONE, Audited(event=page.events[-1].event))
         self._searched = page.events[-1].event if page.more else page.newest
         return Progress.BUSY if page.more else Progress.IDLE
 
 
-def _event(event: EventRow) -> AuditEvent:
+def _to_audit_event(event: EventRow) -> AuditEvent:
     return AuditEvent(
         at_ms=event.unix_ms,
         kind=Kind.SYSTEM,

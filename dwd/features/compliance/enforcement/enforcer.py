@@ -25,7 +25,11 @@ from dwd.objects.s3protocol.checksums import KIND_OF_HEADER
 
 TLS_VERSIONS = frozenset({"1.2", "1.3"})
 _WITH_SESSIONS = frozenset({Interface.GRPC, Interface.REST})
-"""The console and PostgreSQL end their own sessions, a runbook goes on without its starter, and S3 has none."""
+"""The APIs whose idle sessions are ended here.
+
+The console and PostgreSQL end their own sessions. A runbook continues without the operator who started it, and S3 has
+no sessions.
+"""
 _NEED_A_SESSION = frozenset({Effect.ADMIN, Effect.INSPECT, Effect.POLICY})
 _UNATTENDED = frozenset(
     {
@@ -35,7 +39,7 @@ _UNATTENDED = frozenset(
         "Runbooks/AbandonRunbookScript",
     }
 )
-"""dwctl calls these by itself, so they are no sign of a person."""
+"""The methods that dwctl calls automatically. They do not count as a person's activity."""
 _READ_EFFECTS = frozenset({Effect.LIST, Effect.READ})
 _PRESENCE = "Admin/StatObject"
 """Runbooks may call this method, to confirm that a restore worked."""
@@ -67,13 +71,15 @@ class Enforcer:
         if waiting is None and guard and writes and self._view.bucket(request.bucket) is None:
             waiting = self._learn_of_new_buckets()
         if waiting is not None:
-            return self._later(waiting, request, guard, switches)
-        self._decide(request, guard, switches)
+            return self._wait_and_enforce(waiting, request, guard, switches)
+        self._enforce(request, guard, switches)
         return None
 
-    async def _later(self, waiting: Awaitable[None], request: Request, guard: Guard, switches: Switches) -> None:
+    async def _wait_and_enforce(
+        self, waiting: Awaitable[None], request: Request, guard: Guard, switches: Switches
+    ) -> None:
         await waiting
-        self._decide(request, guard, switches)
+        self._enforce(request, guard, switches)
 
     async def _learn_of_new_buckets(self) -> None:
         """Refreshes the control state, since another node may have just created the bucket without encryption."""
@@ -94,11 +100,11 @@ class Enforcer:
             return self._sessions.sign_in(subject, framework)
         return self._sessions.record_activity(subject, framework)
 
-    def _decide(self, request: Request, guard: Guard, switches: Switches) -> None:
+    def _enforce(self, request: Request, guard: Guard, switches: Switches) -> None:
         try:
             if guard and _is_data_request(request):
                 _require_secure_access(request, guard)
-                self._admit(request, guard, switches)
+                self._check_data_access(request, guard, switches)
             if request.effect is Effect.ADMIN or request.effect is Effect.POLICY or request.message is not None:
                 self._safeguards.check(request, switches)
         except PermissionDenied as error:
@@ -106,7 +112,7 @@ class Enforcer:
                 REFUSED.add(1, check=error.code.removeprefix(REFUSAL))
             raise
 
-    def _admit(self, request: Request, guard: Guard, switches: Switches) -> None:
+    def _check_data_access(self, request: Request, guard: Guard, switches: Switches) -> None:
         if CheckId.UNIQUE_USER in guard:
             holder = self._access.require_person(request, guard[CheckId.UNIQUE_USER])
             request.notes += f"person={holder.person}"
@@ -127,7 +133,7 @@ class Enforcer:
 
 
 def _is_data_request(request: Request) -> bool:
-    """Returns whether it comes from a client of buckets, or from an operator who touches objects."""
+    """Returns whether the request is a client's bucket request, or an operator's request that accesses objects."""
     if request.door is Interface.S3 or request.effect in OF_OBJECTS:
         return True
     return request.door is Interface.REST and bool(request.bucket) and "/" not in request.action

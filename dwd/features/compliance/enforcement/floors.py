@@ -33,7 +33,7 @@ class Floor:
     bound: object
     only: Framework | None = None
     for_new_buckets: bool = False
-    """It concerns only a framework that is enabled for the whole cluster."""
+    """Whether the bound applies only if the framework is enabled for the whole cluster."""
 
     @property
     def requirement(self) -> str:

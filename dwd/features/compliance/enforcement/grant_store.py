@@ -82,13 +82,13 @@ class GrantStore:
             hint = "see `dwctl user list` and `dwctl token list`"
             raise NotFound("key.not_found", f"access key or token {credential[:64]!r} not found", hint=hint)
 
-        def assigned(old: Holder | None) -> Holder:
+        def build_holder(old: Holder | None) -> Holder:
             if old is not None and old.person != person:
                 message = f"{credential} is assigned to {old.person} and cannot be reassigned"
                 raise Conflict("compliance.key_taken", message, hint=f"create a new key for {person}")
             return Holder(person=person, purpose=purpose, by=by, since_ms=self._clock.unix_ms())
 
-        return await self.holders.update(credential, assigned)
+        return await self.holders.update(credential, build_holder)
 
     async def grant(self, spec: Grant, seconds: int) -> Grant:
         """Adds a grant for `seconds`, or with 0 until it is revoked. Raises InvalidArgument, NotFound, Busy."""

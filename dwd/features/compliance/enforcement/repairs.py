@@ -7,7 +7,10 @@ from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.features.context import per_node
 
 REPAIR_REPORTED_SECONDS = 15 * 60
-"""The other replicas repair the rows within seconds, so nobody would learn of a repair otherwise."""
+"""How long a repair of the settings is reported.
+
+The other replicas repair the rows within seconds, so the repair would otherwise go unnoticed.
+"""
 
 
 class SettingsRepairs:

@@ -1,4 +1,4 @@
-"""Refuses the changes that would take a protection away, or lead data out of a guarded bucket."""
+"""Refuses changes that would remove a protection, or let data leave a bucket that a framework protects."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ from dwd.objects.access.public import ALL_BLOCKED
 from dwd.objects.access.stored_format import read_public_access_block
 
 OUTLETS = {"logging": "PutBucketLogging", "notification": "PutBucketNotificationConfiguration"}
-"""The documents by which a bucket tells others the names of its objects, each with the operation that sets it."""
+"""The bucket configurations that disclose object names, each with the S3 operation that sets it."""
 
 _DISPOSAL_DELETES = 1
-"""The steps of a disposal after this one touch no object."""
+"""The index of a disposal job's delete step. Later steps touch no object."""
 _Rule = Callable[[Request, Switches], None]
 
 
@@ -38,20 +38,20 @@ class Safeguards:
         self._view, self._access = dr.meta.view, access
         self._policies, self._schedules = policies(dr), schedules(dr)
         self._rules: Mapping[str, _Rule] = {
-            "Admin/CreateBucket": _keep_encryption,
-            "Backups/RemoveBackupPolicy": self._keep_backups,
+            "Admin/CreateBucket": _forbid_plaintext,
+            "Backups/RemoveBackupPolicy": self._protect_last_policy,
             "Browsing/ShareObject": _forbid_share_links,
-            "BucketConfiguration/SetBucketPolicy": self._keep_private,
+            "BucketConfiguration/SetBucketPolicy": self._forbid_public_access,
             "ClusterFile/SetBucketSetting": self._check_bucket_setting,
             "Conflicts/ResolveConflict": _forbid_merge_hooks,
             "Conflicts/SetConflictStrategy": _forbid_merge_hooks,
-            "DeleteBucketEncryption": _keep_encryption,
-            "DeletePublicAccessBlock": self._keep_private,
-            "Drills/ScheduleDrill": self._keep_drills,
+            "DeleteBucketEncryption": _forbid_plaintext,
+            "DeletePublicAccessBlock": self._forbid_public_access,
+            "Drills/ScheduleDrill": self._protect_last_drill,
             "Jobs/PlanJob": self._check_job,  # a plan counts the keys under any prefix, and so could spell them out
             "Jobs/StartJob": self._check_job,
-            "Keys/SetBucketAtRest": _keep_encryption,
-            "PutPublicAccessBlock": self._keep_private,
+            "Keys/SetBucketAtRest": _forbid_plaintext,
+            "PutPublicAccessBlock": self._forbid_public_access,
             **dict.fromkeys(OUTLETS.values(), self._forbid_name_leaks),
         }
 
@@ -82,7 +82,10 @@ class Safeguards:
         return [entry.name.removeprefix(SCHEDULES) for entry in self._schedules.read_local(self._view, SCHEDULES)]
 
     def missing_grant(self, job: JobRow) -> str:
-        """Returns what a job has to wait for because its starter's grant has ended, or nothing."""
+        """Describes the grant that a job must wait for, because the person who started the job no longer has it.
+
+        Returns an empty string if the job may continue.
+        """
         kind, _, name = job.asked_by.partition("/")
         if kind not in {"operator", "token"} or (job.kind == "class.dispose" and job.step > _DISPOSAL_DELETES):
             return ""
@@ -129,9 +132,9 @@ class Safeguards:
         if action := OUTLETS.get(message.name.removesuffix("s")):
             self._forbid_name_leaks(replace(request, action=action), switches)
         elif message.name == "block_public_access" and message.content != '{"block_public_access":true}':
-            self._keep_private(request, switches)
+            self._forbid_public_access(request, switches)
 
-    def _keep_private(self, request: Request, switches: Switches) -> None:
+    def _forbid_public_access(self, request: Request, switches: Switches) -> None:
         """Refuses to lift a complete public access block. An incomplete one may be changed, so it can be fixed."""
         framework = switches.checks_for(request.bucket).get(CheckId.EGRESS)
         lifts = getattr(request.message, "allow_public", True)
@@ -152,14 +155,14 @@ class Safeguards:
             what = "access logs and notifications would expose object names"
             raise refusal(CheckId.EGRESS, framework, what, hint="use `dwctl audit query` instead")
 
-    def _keep_backups(self, request: Request, switches: Switches) -> None:
+    def _protect_last_policy(self, request: Request, switches: Switches) -> None:
         message: Any = request.message
         for scope in switches.scopes_requiring(CheckId.BACKUPS):
             if _is_last(request, message.name, [name for name, _ in self.policies_of(scope.bucket)]):
                 what = f"{message.name} is the last backup policy that covers {describe_scope(scope)}"
                 raise refusal(CheckId.BACKUPS, scope.framework, what, hint="create another policy first")
 
-    def _keep_drills(self, request: Request, switches: Switches) -> None:
+    def _protect_last_drill(self, request: Request, switches: Switches) -> None:
         message: Any = request.message
         framework = switches.anywhere.get(CheckId.DRILLS)
         if framework and not message.cron and _is_last(request, message.scenario, self.drills()):
@@ -179,14 +182,15 @@ def how_to_encrypt(bucket: str) -> str:
 
 
 def _is_last(request: Request, name: str, names: list[str]) -> bool:
-    """Returns whether `name` is the only one left.
+    """Returns whether `name` is the only entry in `names`.
 
-    A self-test is checked as if there were no others. Otherwise a cluster that has two could never test this.
+    For a self-test, other entries are ignored. Otherwise a cluster with two policies or drills could never test the
+    refusal.
     """
     return name in names and (len(names) == 1 or request.canary)
 
 
-def _keep_encryption(request: Request, switches: Switches) -> None:
+def _forbid_plaintext(request: Request, switches: Switches) -> None:
     """Refuses to turn encryption off, or to reset it to the cluster's default, which may be off."""
     framework = switches.checks_for(request.bucket).get(CheckId.ENCRYPTION)
     if framework and getattr(request.message, "encryption", "off") not in {"", "on"}:

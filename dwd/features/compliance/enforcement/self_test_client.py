@@ -55,7 +55,7 @@ class Persona(Enum):
     GRANTED = auto()
     """The person is custodian of the keys under PREFIX, for the purpose operations."""
     OWNER = auto()
-    """The bucket's own rules admit it. Its writes must carry `If-Match`, so that they cannot succeed."""
+    """The bucket's own access rules allow this caller. Its writes must carry `If-Match`, so that they fail."""
 
 
 @frozen
@@ -107,7 +107,7 @@ class SelfTestClient:
         self.keys, self.endpoint, self._admin = keys, endpoint, admin
 
     async def s3(self, persona: Persona, bucket: str, request: S3Request, *, plain: bool = False) -> Answer:
-        """Sends one request with a key of its own. Raises as `send` does."""
+        """Sends one S3 request with a temporary access key. Raises as `send` does."""
         with self.issue_temporary_keys(persona, bucket) as keys:
             return await self.send(None if persona is Persona.STRANGER else keys, bucket, request, plain=plain)
 
@@ -198,27 +198,34 @@ class SelfTestClient:
 
     @contextmanager
     def _trace_request(self, mark: str) -> Iterator[tuple[list[Request], list[Request]]]:
-        """Yields the marked request as the first screen sees it, and as the last check does."""
+        """Yields two lists that trace the request carrying `mark`.
+
+        The request is added to the first list when it enters the middleware, and to the second once it passes all
+        checks.
+        """
         middleware = self._middleware
         seen: list[Request] = []
         admitted: list[Request] = []
 
-        def first(request: Request) -> None:
+        def record_arrival(request: Request) -> None:
             if request.headers.get(HEADER) == mark:
                 request.canary = True
                 seen.append(request)
 
-        def last(request: Request) -> None:
+        def record_admission(request: Request) -> None:
             if request in seen:
                 admitted.append(request)
 
         # These are new lists, because other requests are walking through the old ones.
-        middleware.screens, middleware.checks = [first, *middleware.screens], [*middleware.checks, last]
+        middleware.screens, middleware.checks = (
+            [record_arrival, *middleware.screens],
+            [*middleware.checks, record_admission],
+        )
         try:
             yield seen, admitted
         finally:
-            middleware.screens = [hook for hook in middleware.screens if hook is not first]
-            middleware.checks = [hook for hook in middleware.checks if hook is not last]
+            middleware.screens = [hook for hook in middleware.screens if hook is not record_arrival]
+            middleware.checks = [hook for hook in middleware.checks if hook is not record_admission]
 
 
 def _is_hung_up(error: Exception) -> bool:

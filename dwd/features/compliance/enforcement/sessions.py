@@ -38,7 +38,10 @@ class Use:
 
 
 class Sessions:
-    """The worker "compliance.sessions". A subject is "operator/NAME" or "token/ID"; its first use signs it in."""
+    """Tracks the activity of sessions, and saves it as a background worker.
+
+    A session's subject is "operator/NAME" or "token/ID". A subject's first request signs it in.
+    """
 
     name = "compliance.sessions"
     idle_seconds = 10.0
@@ -61,18 +64,19 @@ class Sessions:
         expired.
         """
         if self._is_active(subject):
-            self._begin(subject)
+            self._mark_active(subject)
             return None
         return self._ask(subject, framework)
 
     async def sign_in(self, subject: str, framework: Framework | None = None) -> None:
-        """Begins a session on all nodes. Without a quorum it begins on this one, so that operators can fix that.
+        """Starts a session on all nodes.
 
-        Under a `framework`, the session of a single sign-on cannot begin again. Raises PermissionDenied for that.
+        Without a quorum the session starts on this node only, so that operators can still restore the quorum. If
+        `framework` is given, an expired single sign-on session cannot be restarted, and PermissionDenied is raised.
         """
         if framework and self._signed_on_ms(subject) and not self._is_active(subject):
             await self._ask(subject, framework)
-        self._begin(subject)
+        self._mark_active(subject)
         with suppress(DwError, TimeoutError):
             async with asyncio.timeout(ASK_SECONDS):
                 await self._save(subject)
@@ -95,7 +99,7 @@ class Sessions:
             async with asyncio.timeout(ASK_SECONDS):
                 await self._records.find(f"{subject}/")
         if self._is_active(subject):
-            self._begin(subject)
+            self._mark_active(subject)
         elif self._local_use_ms(subject) or self._saved(subject):
             what = f"the session of {subject} expired after {format_period(self.limit_ms // 1000)} of inactivity"
             hint = "sign in again: run `dwctl login`" if self._signed_on_ms(subject) else _AGAIN
@@ -110,7 +114,7 @@ class Sessions:
             if self._unsaved.get(subject) == used:
                 del self._unsaved[subject]
 
-    def _begin(self, subject: str) -> None:
+    def _mark_active(self, subject: str) -> None:
         if subject not in self.canaries:
             self._unsaved[subject] = self._clock.unix_ms()
 

@@ -50,7 +50,10 @@ class Drift:
 
 
 class SettingsWatch:
-    """The worker that detects drift. `names` lists the real settings, since their table holds other values too."""
+    """A worker that detects direct database edits of settings.
+
+    `names` lists the real settings, since their table holds other values too.
+    """
 
     name = "compliance.settings"
     idle_seconds = 30.0
@@ -82,13 +85,13 @@ class SettingsWatch:
         # Violations are told before any framework is enabled, so that its first assessment is right.
         own, nothing = hex_id(self._node), Drift(what="")
         reported = next((record.value for record in self._drifts.read_local(view, own)), nothing)
-        drift = Drift(what=self._own_drift() if is_sealed else reported.what, violations=self._own_violations())
+        drift = Drift(what=self._find_own_drift() if is_sealed else reported.what, violations=self._own_violations())
         if drift != reported:
             await (self._drifts.remove(own) if drift == nothing else self._drifts.put(own, drift))
         return Progress.IDLE
 
     def violation_elsewhere(self, check: CheckId) -> CheckFinding | None:
-        """Returns what another member has reported of its own configuration."""
+        """Returns a violation of the check that another node has reported in its own configuration, or None."""
         topology = self._meta.view.topology()
         for record in self._drifts.read_local(self._meta.view):
             node = NodeId(parse_hex_id(record.name))
@@ -128,17 +131,17 @@ class SettingsWatch:
         return baseline and advance_baseline(baseline, history, self._is_orphan), stored
 
     def drift(self) -> str:
-        """Says what was changed by hand on any node. It is empty while all is well."""
+        """Describes a direct database edit of the settings on any node, or returns an empty string."""
         view = self._meta.view
         topology = view.topology()
         reported = {NodeId(parse_hex_id(record.name)): record.value.what for record in self._drifts.read_local(view)}
-        reported[self._node] = self._own_drift()
+        reported[self._node] = self._find_own_drift()
         messages = (
             f"on {node_name(topology, node)}, {what}" for node, what in reported.items() if what and topology.node(node)
         )
         return min(messages, default="")
 
-    def _own_drift(self) -> str:
+    def _find_own_drift(self) -> str:
         expected, stored = self.look()
         if expected is None:
             return BROKEN

@@ -36,7 +36,7 @@ class VerifiedRecords(Generic[V]):
         rows = self._meta.view.records(self._folder + prefix)
         seen, values = self._opened.get(prefix, (None, {}))
         if seen is not rows:
-            values = values if seen == rows else dict(filter(None, map(self._open, rows)))
+            values = values if seen == rows else dict(filter(None, map(self._verify_and_decode, rows)))
             if len(self._opened) >= OPENED_MAX:
                 self._opened.clear()
             self._opened[prefix] = rows, values
@@ -48,7 +48,7 @@ class VerifiedRecords(Generic[V]):
         async for row in iter_record_rows(
             lambda page: meta.read(page, deadline=self._clock.monotonic() + CALL_SECONDS), query
         ):
-            if opened := self._open(row):
+            if opened := self._verify_and_decode(row):
                 yield opened
 
     async def put(self, name: str, value: V, *, expected: int | None = None) -> None:
@@ -61,8 +61,8 @@ class VerifiedRecords(Generic[V]):
         path = self._folder + name
 
         async def attempt() -> V:
-            row = await self._row(path)
-            opened = self._open(row) if row else None
+            row = await self._read_row(path)
+            opened = self._verify_and_decode(row) if row else None
             value = change(opened[1] if opened else None)
             await self.put(name, value, expected=row.revision if row else ABSENT)
             return value
@@ -75,18 +75,18 @@ class VerifiedRecords(Generic[V]):
 
     async def remove_unchanged(self, name: str, seen: V) -> None:
         """Removes the record only if its value is still `seen`."""
-        row = await self._row(self._folder + name)
-        if row is not None and self._open(row) == (name, seen):
+        row = await self._read_row(self._folder + name)
+        if row is not None and self._verify_and_decode(row) == (name, seen):
             with suppress(Conflict):
                 await self._records.remove(name, expected=row.revision)
             await self._records.find(name)
 
-    async def _row(self, path: str) -> RecordRow | None:
+    async def _read_row(self, path: str) -> RecordRow | None:
         query = ListRecords(prefix=path, limit=1)
         answer = await self._meta.read(query, deadline=self._clock.monotonic() + CALL_SECONDS)
         return next((row for row in answer.records if row.path == path), None)
 
-    def _open(self, row: RecordRow) -> tuple[str, V] | None:
+    def _verify_and_decode(self, row: RecordRow) -> tuple[str, V] | None:
         with suppress(Corrupt, VersionRefused):
             if self._ring.open(row.sealed, context=row.path.encode()) == hashlib.sha256(row.body).digest():
                 return row.path.removeprefix(self._folder), from_json(self._shape, row.body)

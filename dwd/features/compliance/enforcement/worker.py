@@ -55,7 +55,10 @@ class ComplianceWorker:
         return Progress.BUSY if self._left else Progress.IDLE
 
     async def _settle(self, scope: Scope) -> None:
-        """Assesses a scope, or ends its history if the API disabled it. Switching it off by hand ends nothing."""
+        """Assesses a scope, or ends its history if the framework was disabled through the API.
+
+        A framework that was disabled by a direct database edit is recorded as violated instead.
+        """
         if scope in switches_of(self._meta.view).scopes:
             if scope not in self.violations:  # it has no status, so the API never enabled it here
                 await self._watch.finish_enabling(scope)

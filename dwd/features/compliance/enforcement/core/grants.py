@@ -1,6 +1,6 @@
 """People, their grants, and the decision whether a grant covers a request.
 
-A grant only narrows. The bucket's owner, policy and access lists must allow the request too.
+A grant never adds permissions. The bucket's owner, policy and access lists must allow the request too.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class Purpose(StrEnum):
     PATIENT = "patient"
     """The patient asked for their own records."""
     EMERGENCY = "emergency"
-    """Only break-glass access has it."""
+    """The purpose of break-glass access. Ordinary grants cannot use it."""
 
 
 class GrantRole(StrEnum):
@@ -53,7 +53,7 @@ EFFECTS = {
 
 @frozen
 class Holder:
-    """The one person who has an access key or a token. `purpose` holds for requests that state none."""
+    """The person to whom an access key or token is assigned. `purpose` is the default for their requests."""
 
     person: str
     purpose: Purpose | None = None
@@ -71,19 +71,22 @@ class Review:
 
 @frozen
 class Grant:
-    """Lets a person work with the keys under a prefix. Break-glass access is one too, with a reason and a review."""
+    """Lets a person access the object keys under a prefix.
+
+    Break-glass access is also stored as a grant, with a reason and a review.
+    """
 
     id: str = ""
     bucket: str
     bucket_created: int = 0
-    """The stamp of the bucket, so that a later one of the same name inherits nothing."""
+    """When the bucket was created. A later bucket of the same name therefore does not inherit the grant."""
     person: str
     role: GrantRole
     purpose: Purpose
     prefix: str = ""
     from_ms: int = 0
     until_ms: int = 0
-    """0: until it is revoked."""
+    """When the grant expires, in Unix ms. 0 means that it lasts until it is revoked."""
     by: str = ""
     reason: str = ""
     review: Review | None = None

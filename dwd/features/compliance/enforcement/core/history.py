@@ -52,7 +52,10 @@ class Mark:
 
 @frozen
 class Entry:
-    """The states of a scope's checks from a time on. Without marks, it was either not assessed or disabled."""
+    """The states of a scope's checks from `at_ms` on.
+
+    Empty `marks` mean that no assessment ran (if `gap` is set), or else that the framework was disabled.
+    """
 
     at_ms: int
     marks: tuple[Mark, ...] = ()
@@ -109,7 +112,10 @@ def worst(standings: Iterable[CheckStatus]) -> CheckStatus:
 def periods_of(
     check: CheckId, timelines: Iterable[Sequence[Entry]], from_ms: int, to_ms: int
 ) -> tuple[StatePeriod, ...]:
-    """Covers a period with the worst state that any scope had. Each timeline is that of one scope, oldest first."""
+    """Splits a time range into periods, each with the worst state that the check had in any scope.
+
+    Each timeline holds the history of one scope, oldest first.
+    """
     steps = sorted(
         ((entry.at_ms, number, entry) for number, entries in enumerate(timelines) for entry in entries),
         key=lambda step: step[:2],

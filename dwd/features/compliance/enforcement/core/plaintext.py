@@ -15,7 +15,7 @@ class Search:
     """
 
     began_ms: int = 0
-    """It is 0 while no search is under way."""
+    """When the running search began, in Unix ms, or 0 if no search is running."""
     bucket: str = ""
     first: bytes = b""
     below: int = 0

@@ -15,7 +15,7 @@ SCOPES_MAX = 200
 """Each scope is assessed separately. For more buckets, enable the framework cluster-wide."""
 
 Guard = Mapping[CheckId, Framework]
-"""The checks that hold in one place, each with the first framework that asks for it."""
+"""The checks that apply to a bucket or the cluster, each with the first framework that requires it."""
 
 
 class Switches:
@@ -25,9 +25,9 @@ class Switches:
         stored = Texts(texts)
         named = dict.fromkeys(filter(None, map(scope_of, sorted(texts))))
         self.scopes = tuple(scope for scope in named if ENABLED[scope.framework].of(stored, bucket=scope.bucket))
-        self.anywhere = _guard(frozenset(scope.framework for scope in self.scopes))
-        self.cluster = _guard(self.frameworks(""))
-        self._buckets = {scope.bucket: _guard(self.frameworks(scope.bucket)) for scope in self.scopes}
+        self.anywhere = _collect_checks(frozenset(scope.framework for scope in self.scopes))
+        self.cluster = _collect_checks(self.frameworks(""))
+        self._buckets = {scope.bucket: _collect_checks(self.frameworks(scope.bucket)) for scope in self.scopes}
 
     def frameworks(self, bucket: str) -> frozenset[Framework]:
         return frozenset(scope.framework for scope in self.scopes if scope.bucket in {"", bucket})
@@ -55,7 +55,7 @@ def describe_scope(scope: Scope) -> str:
 
 
 @cache
-def _guard(frameworks: frozenset[Framework]) -> Guard:
+def _collect_checks(frameworks: frozenset[Framework]) -> Guard:
     return {
         check: framework
         for framework in reversed(Framework)
