@@ -8,7 +8,7 @@ from dwd.meta.copy_status import LOSS_SECONDS_MAX
 from dwd.runtime.observability.query import NODE
 
 _DEPTHS = "catalogue|content|restore"
-"""Excludes prunes, which the verification gauges also report."""
+"""The verification depths that the alerts match. It excludes prunes, which the same gauges also report."""
 
 RULES = (
     Rule(

@@ -52,7 +52,7 @@ _log = structlog.get_logger("dwd.siem")
 
 @dataclass(slots=True, kw_only=True)
 class _Route(Destination):
-    """The local state of a sink. `cursor` may be ahead of the stored one."""
+    """This node's delivery state for one sink. `cursor` may be ahead of the cursor in the control group."""
 
     kept: Kept[Sink]
     cursor: Cursor

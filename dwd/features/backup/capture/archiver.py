@@ -107,6 +107,7 @@ class Archiver:
         return Progress.IDLE
 
     async def _wanted(self) -> dict[str, tuple[Policy, PolicyCursor]]:
+        """Returns the continuous policies that have a backup, each with its cursor."""
         revision = self._dr.meta.view.revision({Part.RECORDS})
         if self._known[0] != revision:
             cursors = {record.name: record.value async for record in self._cursors.each() if record.value.last}
@@ -198,7 +199,10 @@ class Shipper:
         self._marked: ArchiveEnd | None = None
 
     async def ship(self, last_backup: Stamp, wanted: int = 0) -> bool:
-        """Ships pending changes if due, or ends the archive with a gap. Returns whether a backlog remains."""
+        """Archives pending changes if that is due, and returns whether a backlog remains.
+
+        If the archive cannot continue, for example because the changelog was lost, it is ended with a recorded gap.
+        """
         await self._watcher.look()
         self._hold, rows = await hold_of(self._dr, self._track)
         since = min((row.since for row in rows.values()), default=last_backup)

@@ -17,9 +17,9 @@ from dwd.meta.core.shard.changelog.commands import GetHolds, HoldRow
 from dwd.objects.deleted_keys import KIND, DeletedKeys
 
 VERSION = 19
-"""Earlier releases would keep the keys for ever."""
+"""The first cluster version that retains deleted buckets' keys. Earlier releases would never remove them."""
 KEYS_MAX = PAGE_MAX
-"""Readers look at one page of records."""
+"""The most keys retained at once, because readers load only one page of records."""
 
 
 def deleted_keys(dr: DrContext) -> DeletedKeys:

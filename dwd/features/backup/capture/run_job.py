@@ -250,6 +250,7 @@ class RunKind:
         )
 
     async def _take(self, job: RunningJob, policy: Policy, writer: Writer, cursor: Cursor) -> None:
+        """Builds the backup's tree, writes its manifest, and updates the policy's cursor."""
         dr, name = self._dr, job.arguments["policy"]
         pace = Pace(dr, bytes_per_second=policy.bytes_per_second, gives_way=not policy.urgent)
         builder = TreeBuilder(dr, job, writer, pace, cursor)

@@ -167,7 +167,10 @@ class BackupWatch:
         return watcher, digest if digest and watcher.control == before else control_digest(to_json(watcher.control))
 
     async def _compare_control(self, status: Status, digest: bytes) -> None:
-        """Records when the control state was first seen to differ from the saved one, since it has no changelog."""
+        """Records when the control state was first seen to differ from its backup.
+
+        The control state has no changelog from which that time could be read.
+        """
         track, differs = status.track, digest != status.track.control
         if differs == (track.control_changed_unix_ms > status.recoverable_unix_ms):
             return

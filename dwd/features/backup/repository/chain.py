@@ -69,7 +69,10 @@ async def read_chain(repository: Repository, *, stubs: bool = True, newest: int 
 
 
 async def read_link(repository: Repository, path: str) -> tuple[Manifest | Stub, str]:
-    """Returns a manifest or a stub, and the digest that the next manifest holds."""
+    """Reads a manifest or the stub that replaced it.
+
+    Also returns the digest by which the next manifest refers to that manifest.
+    """
     stored = await repository.target.get(path, 0, LINK_BYTES_MAX)
     plain = repository.key.unseal(path, verify_signed_file(repository.key.public, path, stored))
     if path.startswith("stubs/"):

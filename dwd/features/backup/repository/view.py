@@ -116,6 +116,7 @@ class View:
         return None
 
     def _opened(self, place: BlobPlace, box: bytes, block: SavedBlock) -> bytes:
+        """Decrypts a block, and checks its length and checksum. Raises Corrupt."""
         data = self._repository.key.decrypt(place.pack, box, context=BLOB_CONTEXT + block.blob)
         if (len(data), crc32c(data)) != (block.length, block.crc32c):
             raise make_damaged_error(

@@ -270,6 +270,7 @@ class Draft:
         return pages
 
     async def _written(self, rows: Sequence[Row], *, closed: bool) -> Page:
+        """Writes the rows as one page, and returns the page's description."""
         page, blobs, plain = await asyncio.to_thread(_build_page, rows, closed=closed)
         held, path = await self._writer.blobs.bytes_by_pack(blobs), await self._writer.store("pages", plain)
         return replace(page, packs=tuple(held), pack_bytes=tuple(held.values()), path=path)

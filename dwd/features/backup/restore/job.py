@@ -107,6 +107,7 @@ class RestoreKind:
         return pending or bool(await attempts.list_ended_attempts(self._dr, spec))
 
     async def _view(self, spec: RestoreSpec) -> View:
+        """Opens the requested backup state. If the archive ends too early, flushes it and tries once more."""
         reader = await self._sources.reader(spec.repo)
         try:
             return await requested_view(reader, spec)

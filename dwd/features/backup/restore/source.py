@@ -139,7 +139,7 @@ class Source:
         return await self.dr.meta.read_group(group, replace(query, sought=own), deadline=self.dr.deadline())
 
     def find_stamp_to_replace(self, item: Item, latest: InspectedVersion, row: BucketRow) -> Stamp | None:
-        """Returns the stamp of a key's latest version, if an overwriting restore has to put the item over it."""
+        """Returns the stamp of the key's latest version if an overwriting restore must replace it, or None."""
         current = latest.content
         if current is None or latest.touched:
             return None

@@ -13,7 +13,7 @@ from dwd.features.audit.siem.core.events import ecs_event, json_line, json_objec
 from dwd.features.audit.siem.core.sinks import Receipt, Sink
 
 _ACCEPTED_CODES = (0, 24, 25)
-"""The last two warn that a queue is nearly full. The collector has the events all the same."""
+"""The response codes that mean success. 24 and 25 warn of a nearly full queue, but the events are accepted."""
 _BAD_EVENT_CODES = (6, 12, 13, 15)
 _MEANINGS = {
     1: "the token is disabled",
