@@ -1,4 +1,4 @@
-"""Keeps operators from changing the settings, or pausing the workers, that monitor them."""
+"""Requires the admin role to change the settings, or pause the workers, that monitor operators."""
 
 from __future__ import annotations
 

@@ -160,7 +160,7 @@ class RegionContext:
     address: Callable[[], str] = str
     """Returns the address for other regions to call. It is empty without a listener, or with a wildcard address."""
     knock: Callable[[str], Awaitable[str]] | None = None
-    """Probes an address, like `GrpcLinks.probe_listener`. It is None if links have no addresses."""
+    """Probes an address, like `GrpcLinks.probe_listener`. None if the links between regions use no addresses."""
     links: Links
     objects: Context
     paxos: ConfigPaxos

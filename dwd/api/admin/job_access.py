@@ -1,4 +1,7 @@
-"""Checks who may start and change jobs. The methods that take a kind of job call this after their own access check."""
+"""Checks who may start and change jobs.
+
+The required role depends on the kind of job, so API methods run these checks after their own access check.
+"""
 
 from __future__ import annotations
 

@@ -10,12 +10,15 @@ from dwd.meta.core.control.rows import Domain, NodeAddresses
 
 _NAMES = tuple(TextField(name=f"node.{key}", about="", rules=NAME) for key in ("name", "region", "zone"))
 _RACK = TextField(name="node.rack", about="", rules=LABEL)
-"""A node's settings follow the same rules, but an unknown caller may not have validated them with `dwd.node.config`."""
+"""The node's configuration has the same rules. They are checked again, because a caller may skip `dwd.node.config`."""
 
 
 @frozen
 class JoiningNode:
-    """`request` is a PEM certificate request. `sealing_key` is the public key to encrypt the node's secrets with."""
+    """A node that asks to join the cluster.
+
+    `request` is a PEM certificate request. `sealing_key` is the public key to encrypt the node's secrets with.
+    """
 
     node: NodeId
     name: str

@@ -64,7 +64,7 @@ async def plan(context: AdminContext, what_if: WhatIf) -> Planned:
 
     Raises NotFound, InvalidArgument, Unavailable, Conflict or Busy.
     """
-    before = _decode_current_layout(await _topology(context))
+    before = _decode_current_layout(await _read_topology(context))
     devices = what_if.apply_to(layout_devices(list(context.topology.devices().values())))
     if not devices:
         raise NotFound(
@@ -75,7 +75,7 @@ async def plan(context: AdminContext, what_if: WhatIf) -> Planned:
         plan_layout, devices, epoch=epoch, previous=before, held_for=widths_in_use(context.meta.view, before, devices)
     )
     if what_if:
-        return replace(await _assess(context, before, after, what_if=True), added=what_if.added)
+        return replace(await _assess_change(context, before, after, what_if=True), added=what_if.added)
     return await _assess_and_stage(context, before, after)
 
 
@@ -84,7 +84,7 @@ async def revert(context: AdminContext, epoch: LayoutEpoch, *, dry_run: bool = F
 
     Epoch 0 selects the previous layout. Raises NotFound, or SafetyRefused if some of its devices are gone.
     """
-    topology = await _topology(context)
+    topology = await _read_topology(context)
     before, rows = _decode_current_layout(topology), topology.layouts[:-1]
     row = rows[-1] if rows and not epoch else next((row for row in rows if row.epoch == epoch), None)
     if row is None or before is None:
@@ -104,7 +104,7 @@ async def revert(context: AdminContext, epoch: LayoutEpoch, *, dry_run: bool = F
         )
     after = replace(older, epoch=LayoutEpoch(before.epoch + 1))
     return await (
-        _assess(context, before, after, what_if=True) if dry_run else _assess_and_stage(context, before, after)
+        _assess_change(context, before, after, what_if=True) if dry_run else _assess_and_stage(context, before, after)
     )
 
 
@@ -113,7 +113,7 @@ async def apply(context: AdminContext, digest: bytes, *, force: bool) -> Planned
 
     Raises NotFound, Conflict or SafetyRefused.
     """
-    topology = await _topology(context)
+    topology = await _read_topology(context)
     staged = topology.staged_layout
     if staged is None and not digest:
         raise NotFound("layout.nothing_staged", "no layout is staged", hint="run `dwctl layout plan` to stage one")
@@ -131,7 +131,7 @@ async def apply(context: AdminContext, digest: bytes, *, force: bool) -> Planned
             "some devices in the plan are no longer available",
             hint="run `dwctl layout plan` again",
         )
-    planned = await _assess(context, before, after, what_if=False)
+    planned = await _assess_change(context, before, after, what_if=False)
     if planned.refusals and not force:
         raise SafetyRefused(
             "layout.less_survived", "; ".join(planned.refusals), hint="add devices first, or override with --force"
@@ -179,7 +179,7 @@ def digest_of(encoded: bytes) -> bytes:
     return hashlib.sha256(encoded).digest()
 
 
-async def _topology(context: AdminContext) -> Topology:
+async def _read_topology(context: AdminContext) -> Topology:
     """Reads the latest topology, so that it includes a layout just staged through another node."""
     return await context.meta.read(GetTopology(), deadline=context.deadline())
 
@@ -189,14 +189,14 @@ def _decode_current_layout(topology: Topology) -> Layout | None:
 
 
 async def _assess_and_stage(context: AdminContext, before: Layout | None, after: Layout) -> Planned:
-    planned = await _assess(context, before, after, what_if=False)
+    planned = await _assess_change(context, before, after, what_if=False)
     if planned.changes:
         command = StageLayout(epoch=after.epoch, layout=encode_layout(after))
         await context.meta.control(command, deadline=context.deadline())
     return planned
 
 
-async def _assess(context: AdminContext, before: Layout | None, after: Layout, *, what_if: bool) -> Planned:
+async def _assess_change(context: AdminContext, before: Layout | None, after: Layout, *, what_if: bool) -> Planned:
     settings = context.meta.view.topology()
     default = make_empty_load(Policy(profile=DEFAULT_PROFILE.of(settings)), before or after, settings)
     stored = await read_loads(context.meta, before or after, deadline=context.deadline())
@@ -224,7 +224,10 @@ async def _assess(context: AdminContext, before: Layout | None, after: Layout, *
 
 
 def _compute_risks(movement: Movement) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Returns the warnings and refusals. It runs off the event loop, so it also precomputes the reply's figures."""
+    """Returns the warnings about a layout change, and the reasons to refuse it.
+
+    This runs off the event loop, so it also precomputes the figures of `movement` that the reply needs.
+    """
     _ = movement.devices, movement.least_bytes, movement.moved_bytes
     return risk.warnings(movement), risk.list_refusal_reasons(movement)
 

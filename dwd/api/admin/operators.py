@@ -68,7 +68,7 @@ async def add_operator(
 
     Raises InvalidArgument, AlreadyExists, Busy or Conflict. An active key with a different scope is also a Conflict.
     """
-    signed = _sign(context, name, request, context.operator_life)
+    signed = _sign_certificate(context, name, request, context.operator_life)
     known = await context.meta.read(ListOperators(), deadline=context.deadline())
     old = next((row for row in known.operators if row.name == name), None)
     expired = old is not None and state_of(old, context.clock.unix_ms()) == "expired"
@@ -86,7 +86,7 @@ async def add_operator(
 async def renew_operator(context: AdminContext, peer: Peer, request: bytes) -> Issued:
     """Signs a new certificate for the caller's current key. Raises PermissionDenied or InvalidArgument."""
     role = context.role_of(peer)
-    signed = _sign(context, peer.name, request, context.operator_life)
+    signed = _sign_certificate(context, peer.name, request, context.operator_life)
     if signed.peer.key != peer.key:
         raise InvalidArgument(
             "operator.other_key",
@@ -126,7 +126,7 @@ async def issue_operator(context: AdminContext, peer: Peer, name: str, role_want
         )
     role = parse_role(role_wanted) if role_wanted or old is None else old.role
     added_by = f"dwd operator-issue on node {hex_id(context.node)}"
-    signed = _sign(context, name, request, context.operator_life)
+    signed = _sign_certificate(context, name, request, context.operator_life)
     try:
         deadline = context.deadline(ISSUE_SECONDS)
         scope = scopes.scope_of(context.meta.view, name, old.key) if old is not None and role is not Role.ADMIN else ()
@@ -139,7 +139,7 @@ async def issue_operator(context: AdminContext, peer: Peer, name: str, role_want
         _log.warning(
             "operator certificate issued for one day: control group is unavailable", operator=name, by=added_by
         )
-        signed = _sign(context, name, request, min(EMERGENCY, context.operator_life))
+        signed = _sign_certificate(context, name, request, min(EMERGENCY, context.operator_life))
         return Issued(row=old, certificate=signed.certificate, authority=signed.authority, topology=signed.topology)
     if old is not None and (old.key != signed.peer.key or role is Role.ADMIN):
         await scopes.remove_scope(context, name, old.key)
@@ -196,7 +196,7 @@ class _SignedCertificate:
     topology: Topology
 
 
-def _sign(context: AdminContext, name: str, request: bytes, lasting: timedelta) -> _SignedCertificate:
+def _sign_certificate(context: AdminContext, name: str, request: bytes, lasting: timedelta) -> _SignedCertificate:
     topology = context.meta.view.topology()
     authority = open_cluster_authority(context, topology)
     certificate = authority.sign_operator(request, name, clock=context.clock, lasting=lasting)

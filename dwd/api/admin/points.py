@@ -1,4 +1,7 @@
-"""Where features extend the admin API. Each function takes the node's context first, unless its type says otherwise."""
+"""The extension points of the admin API.
+
+A hook takes the node's context as its first argument, unless its type says otherwise.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,7 @@ NODE_STATUS: ExtensionPoint[Callable[[AdminContext, Any], None]] = ExtensionPoin
 CLUSTER_STATUS: ExtensionPoint[Callable[[AdminContext, Any], Awaitable[None]]] = ExtensionPoint()
 """Hooks that add to the ClusterStatusReply, which holds the answers of the nodes."""
 EXPLAINERS: ExtensionPoint[Mapping[str, Explainer]] = ExtensionPoint()
-"""The kinds of things that `dwctl why` explains. A function returns None for a name that it does not know."""
+"""Maps each kind of subject of `dwctl why` to its explainer, which returns None for an unknown name."""
 CLUSTER_REASONS: ExtensionPoint[Callable[[AdminContext], Iterable[Reason]]] = ExtensionPoint()
 """Hooks that add reasons to `dwctl why cluster`."""
 SETTINGS_CHECKS: ExtensionPoint[Callable[[AdminContext, Proposal], None]] = ExtensionPoint()

@@ -63,10 +63,10 @@ def default_profile(context: AdminContext) -> str:
 async def explain(
     context: AdminContext, what: str, asked: Policy, imagined: Domains | None, *, is_bucket: bool = False
 ) -> Explanation:
-    """Explains the profile choice for `what`, which names a profile or else a bucket.
+    """Explains which redundancy profile is chosen for `what`, the name of a profile or else of a bucket.
 
-    If it is empty, the policy `asked` decides. `asked` also overrides a bucket's tier and criticality. Raises NotFound
-    or InvalidArgument.
+    If `what` is empty, the policy `asked` decides. `asked` also overrides a bucket's tier and criticality. `imagined`
+    replaces the cluster's failure domains. Raises NotFound or InvalidArgument.
     """
     bucket, policy = "", asked
     if is_bucket or (what and not _is_profile(what)):

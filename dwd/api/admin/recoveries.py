@@ -18,7 +18,7 @@ from dwd.raft.quorum_loss.plan import RecoveryOrder
 
 PREFIX = "recovery."
 SURVIVORS_MAX = 40
-"""The most survivors that a record names, because it must fit in a setting."""
+"""The most surviving nodes that a recovery record lists. The record must fit in the value of one setting."""
 
 
 @frozen

@@ -1,4 +1,4 @@
-"""Admin operations on regions: create a federation, invite or change a region, and compare accounts."""
+"""Admin operations on the regions of a federation: validate endpoints, invite or change a region, report status."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ async def invite(context: AdminContext, name: str, *, witness: bool, priority: i
 async def set_region(context: AdminContext, name: str, spec: RegionSpec) -> Region:
     """Changes a region. Raises NotFound, InvalidArgument, Conflict and the errors of `ConfigPaxos.change`."""
 
-    def amend(config: FederationConfig) -> FederationConfig:
+    def apply_spec(config: FederationConfig) -> FederationConfig:
         region = config.region_by_name(name)
         changed = replace(
             region,
@@ -94,7 +94,7 @@ async def set_region(context: AdminContext, name: str, spec: RegionSpec) -> Regi
         )
         return config_changes.with_region(config, changed)
 
-    return (await context.regions.paxos.change(amend, deadline=context.deadline())).region_by_name(name)
+    return (await context.regions.paxos.change(apply_spec, deadline=context.deadline())).region_by_name(name)
 
 
 async def summary(context: AdminContext) -> str:

@@ -101,7 +101,7 @@ def require_job_in_scope(view: ControlView, peer: Peer, job: JobRow) -> None:
 
 
 def require_unchanged(view: ControlView, operator: OperatorRow, buckets: Sequence[str]) -> None:
-    """Raises Conflict operator.scope unless these are the operator's buckets."""
+    """Checks that `buckets` equals the operator's stored scope. Raises Conflict operator.scope."""
     if set(scope_of(view, operator.name, operator.key)) != set(buckets):
         message = f"operator {operator.name} already exists with a different bucket scope"
         hint = f"run `dwctl operator revoke {operator.name}`, then add it again with a different --out directory"

@@ -1,7 +1,7 @@
 """Lets operators sign in through an OIDC provider. A sign-in yields an API token that lasts a working day.
 
-Providers replicate between regions, but who may operate a region does not. So the settings are records of this region,
-and they end, with their tokens, when any region deletes the provider or changes its issuer.
+Providers replicate between regions, but permission to operate a region does not. So each region stores its own sign-on
+settings. The settings and their tokens become invalid when any region deletes the provider or changes its issuer.
 """
 
 from __future__ import annotations
@@ -113,7 +113,7 @@ class SingleSignOn:
                 _ = await revoke_token(self._context, row.token, by=by)
 
     async def sign_in(self, through: SignOnProvider, claims: Claims) -> tuple[ApiTokenRow, str]:
-        """Returns the token for verified claims, and its secret. Raises PermissionDenied."""
+        """Issues an API token for verified OIDC claims. Returns its row and secret. Raises PermissionDenied."""
         context, subject, role = self._context, str(claims["sub"]), _role_of(claims, through.settings.rules)
         if len(subject) > SUBJECT_CHARACTERS_MAX or not subject.isprintable():
             raise PermissionDenied("sign_on.subject", "the provider's subject is too long or not printable")

@@ -78,7 +78,7 @@ async def set_remote_tier(context: AdminContext, name: str, text: str, *, by: st
             hint="check the versions with `dwctl node list`, and set the class after all nodes are upgraded",
         )
     await context.depots.check(remote_tier, deadline=context.deadline())
-    await _set(context, remote_tier.scheme, str(remote_tier))
+    await _store_setting(context, remote_tier.scheme, str(remote_tier))
     await change(context, [parse_edit(CLASS_PLACES[name], remote_tier.scheme)], by=by)
 
 
@@ -124,7 +124,7 @@ async def check_unused(context: AdminContext, remote: str) -> tuple[str, ...]:
 async def forget_tiers(context: AdminContext, remote_tiers: tuple[str, ...]) -> None:
     """Forgets the tiers of a remote that was removed."""
     for scheme in remote_tiers:
-        await _set(context, scheme, "")
+        await _store_setting(context, scheme, "")
 
 
 def _require_configurable(name: str) -> None:
@@ -136,5 +136,5 @@ def _require_configurable(name: str) -> None:
         )
 
 
-async def _set(context: AdminContext, name: str, value: str) -> None:
+async def _store_setting(context: AdminContext, name: str, value: str) -> None:
     await context.meta.control(SetSetting(name=name, value=value), deadline=context.deadline())

@@ -29,7 +29,7 @@ _WORD = re.compile(r"[!-~]{1,4096}")
 
 
 async def put_vault_key(context: AdminContext, name: str, transit: vault.Transit, cache_seconds: int) -> None:
-    """Creates the key, or wraps the existing one again. Raises InvalidArgument, Conflict."""
+    """Creates a named key that Vault wraps, or rewraps an existing key. Raises InvalidArgument or Conflict."""
     if context.meta.version(CONTROL_GROUP) < vault.VERSION:
         raise version_needed_error("keeping keys in Vault", vault.VERSION)
     if transit.auth_mount != vault.AUTH_MOUNT and context.meta.version(CONTROL_GROUP) < vault.AUTH_MOUNT_VERSION:
@@ -56,7 +56,7 @@ async def put_vault_key(context: AdminContext, name: str, transit: vault.Transit
 
 
 async def describe_expiry(transit: vault.Transit) -> str:
-    """Returns a warning if renewing cannot keep the operator's token alive."""
+    """Renews the operator's Vault token. Returns a warning if it may expire despite renewals, and otherwise ""."""
     if transit.role_id:
         return ""
     try:

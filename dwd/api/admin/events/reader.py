@@ -15,7 +15,10 @@ LEADER_SECONDS = 2.0
 
 
 async def read_history(context: AdminContext, query: Query[A], *, led: bool = True) -> tuple[A, bool]:
-    """Returns the answer, and whether it may be stale. With `led` false, it does not wait for a leader."""
+    """Queries the control group. Returns the answer, and whether the answer may be stale.
+
+    The leader is tried first, unless `led` is false. The fallback is a nearby replica.
+    """
     meta, clock = context.meta, context.clock
     if led:
         try:

@@ -1,1 +1,1 @@
-"""The kinds of configuration: how one is declared, and those that the core owns."""
+"""Defines how a kind of configuration, such as users or remotes, is declared, and declares the built-in kinds."""

@@ -43,7 +43,10 @@ class StoredState(Protocol):
 
 @frozen
 class RollbackCheck:
-    """Refuses a rollback to a version before `version` while `find` returns any names."""
+    """A check for stored state that releases before `version` would misread.
+
+    `find` returns the names of the affected items. While there are any, a rollback to such a release is refused.
+    """
 
     version: int
     when: str
@@ -61,15 +64,15 @@ class Kind:
     """Declares one kind of configuration or state, and how backups, replication and rollbacks treat it."""
 
     name: str
-    """With a handler, this is also its section in a configuration file."""
+    """The kind's name. If the kind has a handler, this also names its section in a configuration file."""
     title: str = ""
     """The kind's title in the manual. Internal state has none, and is not listed there."""
     tables: Mapping[str, Saved | LeftOut] = field(default_factory=dict)
     records: Mapping[str, Saved | LeftOut] = field(default_factory=dict)
     stored_with: str = ""
-    """The kind whose tables or records also hold this one."""
+    """The name of another kind, if this kind is stored in that kind's tables or records."""
     note: str = ""
-    """The exceptions that the manual mentions."""
+    """A remark for the manual on exceptions to how the kind is backed up or replicated."""
     replication: Replication = Replication.NONE
     rollback_checks: tuple[RollbackCheck, ...] = ()
     handler: str = ""
@@ -82,7 +85,10 @@ KINDS: ExtensionPoint[tuple[Kind, ...]] = ExtensionPoint()
 
 
 def list_kinds() -> list[Kind]:
-    """Returns all kinds, each after those that it depends on. Imports on the calling thread. Raises Unavailable."""
+    """Returns all kinds in dependency order. Raises Unavailable.
+
+    The modules that declare the kinds are imported on the calling thread.
+    """
     kinds = {kind.name: kind for declared in KINDS.all() for kind in declared}
     order = TopologicalSorter({name: kind.after for name, kind in kinds.items()}).static_order()
     return [kinds[name] for name in order if name in kinds]

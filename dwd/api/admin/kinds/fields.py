@@ -1,4 +1,4 @@
-"""The types of fields that entries share, and the checks of their values."""
+"""Field types and validation shared by the entries of a configuration file."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from dwd.meta.core.command_versions import version_needed_error
 _PLAIN_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9._-]{0,62}")
 
 
-def _accept_units(parse: Callable[[str], int]) -> BeforeValidator:
+def _build_unit_validator(parse: Callable[[str], int]) -> BeforeValidator:
     def convert(value: object) -> object:
         try:
             return (int(value) if value.isdecimal() else parse(value)) if isinstance(value, str) else value
@@ -38,8 +38,8 @@ def _decode_json(value: object) -> object:
 
 
 Count = Annotated[int, Field(ge=0, lt=2**32)]
-Seconds = Annotated[int, Field(ge=0, lt=2**32, strict=True), _accept_units(parse_duration)]
-Bytes = Annotated[int, Field(ge=0, lt=2**63, strict=True), _accept_units(parse_bytes)]
+Seconds = Annotated[int, Field(ge=0, lt=2**32, strict=True), _build_unit_validator(parse_duration)]
+Bytes = Annotated[int, Field(ge=0, lt=2**63, strict=True), _build_unit_validator(parse_bytes)]
 PolicyDocument = Annotated[
     dict[str, JsonValue], BeforeValidator(_decode_json, json_schema_input_type=dict[str, Any] | str)
 ]
@@ -72,7 +72,7 @@ def check_plain_name(name: str) -> None:
 
 
 def require_version(context: AdminContext, what: str, version: int) -> None:
-    """Raises Conflict meta.version_needed."""
+    """Checks that the cluster's active version is at least `version`. Raises Conflict meta.version_needed."""
     if context.meta.version(CONTROL_GROUP) < version:
         raise version_needed_error(what, version)
 

@@ -26,7 +26,7 @@ E = TypeVar("E")
 Names = Annotated[tuple[str, ...], AfterValidator(lambda names: tuple(sorted(set(names))))]
 """A list in which order and repetition mean nothing."""
 Secret = SecretStr | None
-"""Only a field directly in an entry can be a secret. In a file, None keeps the stored secret."""
+"""A secret field, which must be at the top level of its entry. In a file, None keeps the stored secret."""
 
 
 class Entry(BaseModel):
@@ -61,7 +61,10 @@ class Reference:
     kind: str
     name: str
     exists: bool = False
-    """Whether the entry is known to exist in the cluster. Sections omit entries that the cluster made for itself."""
+    """Whether the referenced entry is known to exist in the cluster.
+
+    The flag is needed because sections omit the entries that the cluster made for itself.
+    """
 
 
 class Handler(ABC, Generic[E]):
@@ -130,13 +133,17 @@ class Handler(ABC, Generic[E]):
         return Reference(field_name, "buckets", bucket, exists=exists)
 
     def may_call(self, method: str) -> bool:
-        """Returns whether the caller may call `method`. Planning contacts a server only if the caller could apply its
-        entry.
+        """Returns whether the caller's role may call `method`.
+
+        Planning contacts an external server only if the caller could also apply the entry that names the server.
         """
         return self.role in METHODS[PREFIX + method].roles
 
     async def combine(self, calls: list[Call]) -> list[Call]:
-        """Merges calls that are only valid together. It receives all puts or all removals. Raises DwError."""
+        """Merges calls that are only valid together. Raises DwError.
+
+        `calls` holds either all calls from `plan_put`, or all calls from `plan_removal`.
+        """
         return calls
 
 

@@ -155,13 +155,13 @@ def plan_links(holder: Entity, name: str, kind: Entity, wanted: Names, current: 
     if len(wanted) > limit:
         raise InvalidField(section, f"a {holder.label} can have at most {limit} {section}", hint="combine some of them")
 
-    def link(target: str, *, add: bool) -> Call:
+    def build_link_call(target: str, *, add: bool) -> Call:
         if kind is Entity.POLICY:
             method = "Iam/AttachIamPolicy" if add else "Iam/DetachIamPolicy"
             return Call(method, {"name": target, _SECTIONS[holder]: [name]})
         method = "Iam/SetIamGroup" if kind is Entity.GROUP else "Iam/SetIamRole"
         return Call(method, {"name": target, "add_users" if add else "remove_users": [name]})
 
-    added = [link(target, add=True) for target in wanted if target not in current]
-    removed = [link(target, add=False) for target in current if target not in wanted]
+    added = [build_link_call(target, add=True) for target in wanted if target not in current]
+    removed = [build_link_call(target, add=False) for target in current if target not in wanted]
     return added + removed if len(current) + len(added) <= limit else removed + added

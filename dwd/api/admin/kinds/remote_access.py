@@ -1,4 +1,7 @@
-"""Reads from a remote while a file is planned, with the address and keys that the remote will have once applied."""
+"""Gives access to a remote S3 server while the changes of a configuration file are planned.
+
+It uses the address and keys that the remote will have after the file is applied.
+"""
 
 from __future__ import annotations
 

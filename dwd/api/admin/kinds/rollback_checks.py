@@ -1,4 +1,4 @@
-"""Finds what the core has stored that an earlier release would misread."""
+"""The built-in rollback checks, which find stored configuration that an earlier release would misread."""
 
 from __future__ import annotations
 

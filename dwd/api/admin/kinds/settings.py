@@ -56,7 +56,7 @@ class SettingHandler(Handler[str]):
             if owner := format_scope(self.context, scope):
                 name += "@" + owner.replace(" ", "/", 1)
             with suppress(InvalidArgument, NotFound):  # it is not for this section, or it counts as not set
-                setting, _ = self._resolve(name)
+                setting, _ = self._parse_scoped_name(name)
                 is_remote = setting in _CLASSES and is_remote_tier(row.value)
                 entries[name] = (
                     _REMOTE + topology.setting(row.value) if is_remote else _format_value(setting, row.value)
@@ -66,7 +66,7 @@ class SettingHandler(Handler[str]):
     def normalize(self, name: str, wanted: str, _current: str | None) -> str:
         if tier := _find_remote_tier(name, wanted):
             return _REMOTE + tier
-        return _format_value(self._resolve(name)[0], wanted)
+        return _format_value(self._parse_scoped_name(name)[0], wanted)
 
     def list_references(self, name: str, entry: str) -> Iterable[Reference]:
         if bucket := name.partition("@bucket/")[2]:
@@ -77,11 +77,13 @@ class SettingHandler(Handler[str]):
     async def plan_put(self, name: str, wanted: str, _current: str | None) -> list[Call]:
         if tier := _find_remote_tier(name, wanted):
             await self._check_reachable(parse_remote_tier(tier))
-            return [Call("Lifecycle/SetStorageClass", {"name": _CLASSES[self._resolve(name)[0]], "depot": tier})]
-        return self._plan(name, wanted)
+            return [
+                Call("Lifecycle/SetStorageClass", {"name": _CLASSES[self._parse_scoped_name(name)[0]], "depot": tier})
+            ]
+        return self._plan_change(name, wanted)
 
     async def plan_removal(self, name: str, _current: str) -> list[Call]:
-        return self._plan(name, None)
+        return self._plan_change(name, None)
 
     async def combine(self, calls: list[Call]) -> list[Call]:
         """Merges changes into batches. Settings constrain each other, so they are validated and changed together."""
@@ -105,15 +107,15 @@ class SettingHandler(Handler[str]):
             ):
                 _ = await anext(pages)
 
-    def _plan(self, name: str, value: str | None) -> list[Call]:
-        setting, scope = self._resolve(name)
+    def _plan_change(self, name: str, value: str | None) -> list[Call]:
+        setting, scope = self._parse_scoped_name(name)
         edit = parse_edit(setting, value, node=scope.node, bucket=scope.bucket, region=scope.region)
         if edit.value == self.view.topology().setting(edit.key):
             return []
         self.planned_settings[edit.key] = edit.value
         return [Call(_CHANGE, {"wishes": [{"name": setting.name, "value": value, **_parse_owner(name)}]})]
 
-    def _resolve(self, name: str) -> tuple[AnySetting, Scope]:
+    def _parse_scoped_name(self, name: str) -> tuple[AnySetting, Scope]:
         """Parses NAME@SCOPE. A named bucket need not exist yet. Raises InvalidArgument or NotFound."""
         setting, owner = setting_named(self.context, name.partition("@")[0]), _parse_owner(name)
         if setting in _OWN_COMMANDS:

@@ -119,7 +119,7 @@ class UserHandler(Handler[UserEntry]):
             reserve_name(self._names, name, USERS_MAX, "users")
             calls.append(Call("Admin/CreateUser", {"name": name, "admin": wanted.admin}))
             current = UserEntry(admin=wanted.admin)
-        self._check(wanted, current)
+        self._validate_change(wanted, current)
         changes = {key: value for key, value in wanted if isinstance(value, bool) and value != getattr(current, key)}
         update = [Call("Admin/SetUser", {"name": name, **changes})] if changes else []
         links = [
@@ -136,7 +136,7 @@ class UserHandler(Handler[UserEntry]):
     async def plan_removal(self, name: str, _current: UserEntry) -> list[Call]:
         return [] if name == self._oldest_admin else [Call("Admin/DeleteUser", {"name": name})]
 
-    def _check(self, wanted: UserEntry, current: UserEntry) -> None:
+    def _validate_change(self, wanted: UserEntry, current: UserEntry) -> None:
         require_unchanged(
             wanted, current, "admin", hint=f"write `admin: {str(current.admin).lower()}`, or add another user"
         )

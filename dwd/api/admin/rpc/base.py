@@ -33,14 +33,14 @@ async def ask_nodes(
 ) -> dict[NodeId, R]:
     """Calls a method on `nodes`, or on all nodes if None. Returns the replies that arrived in time, in node order.
 
-    `local` is this node's reply, or a function that builds it. Its errors are raised.
+    `local` is this node's reply, or a function that builds the reply. Errors from that function propagate.
     """
 
-    async def ask(node: NodeId) -> R:
+    async def call_node(node: NodeId) -> R:
         return await call(method(context.channels.to(node)), request, seconds=PEER_SECONDS, mutation=False)
 
     targets = [row.node for row in context.meta.view.topology().nodes] if nodes is None else list(nodes)
-    others = fan_out((node for node in targets if node != context.node), ask)
+    others = fan_out((node for node in targets if node != context.node), call_node)
     own, replies = await asyncio.gather(local(), others) if callable(local) else (local, await others)
     replies[context.node] = own
     return {node: replies[node] for node in targets if node in replies}

@@ -144,7 +144,10 @@ class BrowsingServicer(Servicer, browsing_pb2_grpc.BrowsingServicer):
 async def share(
     context: AdminContext, bucket: str, key: str, *, version: str, seconds: int, endpoint: str, by: str
 ) -> Link:
-    """Returns a new link only after recording an event for it. Raises InvalidArgument, NotFound, Conflict."""
+    """Creates a presigned link to an object. Raises InvalidArgument, NotFound or Conflict.
+
+    The link is returned only after a cluster event has recorded its creation.
+    """
     if not 0 < seconds <= LINK_SECONDS_MAX:
         raise InvalidArgument(
             "share.lifetime", "the lifetime of a link must be between one second and seven days", hint="try 1h"
@@ -229,7 +232,10 @@ def _describe_version(info: ObjectInfo, *, latest: bool, marker: bool) -> pb.Obj
 
 
 async def _keys_of(context: AdminContext, owner: str) -> Keys:
-    """Returns the owner's newest active key without limits, because a key rotation removes that key last."""
+    """Returns the owner's newest active access key that has no limits, such as an expiry or a policy.
+
+    The newest key is chosen because a key rotation removes it last. Raises Conflict if there is no such key.
+    """
     account = await user_view(context, owner)
     await context.meta.refresh_view(deadline=context.deadline())
     unlimited = (

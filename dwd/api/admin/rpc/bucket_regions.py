@@ -39,7 +39,7 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         return await self._describe_bucket(request.bucket)
 
     async def SetBucketRegions(self, request: pb.SetBucketRegionsRequest, context: Context) -> pb.BucketRegionsInfo:
-        federation, settings = await self._read(request.bucket)
+        federation, settings = await self._read_replication(request.bucket)
         await self._relearn_votes(request)
         if request.regions and request.everywhere:
             raise InvalidArgument("geo.invalid_region", "specify either a list of regions or all regions, not both")
@@ -67,10 +67,10 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         document, deadline = encode_replication(settings), self._context.deadline()
         await self._context.objects.set_document(OPERATOR, request.bucket, REPLICATION, document, deadline=deadline)
         return await self._describe_bucket(
-            request.bucket, await self._switch_strong(request.bucket, settings, level, deadline)
+            request.bucket, await self._switch_strong_consistency(request.bucket, settings, level, deadline)
         )
 
-    async def _switch_strong(
+    async def _switch_strong_consistency(
         self, bucket: str, settings: Replication, level: Consistency | None, deadline: float
     ) -> str:
         """Turns strong consistency on or off, and returns what the switch is still waiting for."""
@@ -134,7 +134,7 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         )
 
     async def _describe_bucket(self, bucket: str, waits_for: str = "") -> pb.BucketRegionsInfo:
-        federation, settings = await self._read(bucket)
+        federation, settings = await self._read_replication(bucket)
         regions, config = self._context.regions, federation.charter
         info = _build_info(regions.objects.meta.view, bucket, federation, settings)
         if strong_config := regions.objects.meta.view.strong_config(bucket):
@@ -155,7 +155,7 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
             info.MergeFrom(pb.BucketRegionsInfo(consistency=Consistency.STRONG, strong=strong))
         return info
 
-    async def _read(self, bucket: str) -> tuple[Federation, Replication]:
+    async def _read_replication(self, bucket: str) -> tuple[Federation, Replication]:
         deadline = self._context.deadline()
         federation = await self._context.regions.paxos.federation(deadline=deadline)
         document = await self._context.objects.document(OPERATOR, bucket, REPLICATION, deadline=deadline)

@@ -68,7 +68,7 @@ class BulkServicer(Servicer, bulk_pb2_grpc.BulkServicer):
                 "admin.empty_range", "the range is empty", hint="specify an end that is greater than the start"
             )
         byte_range = ByteRange(start=request.start, end=request.end)
-        reader = await self._bucket(request.bucket).open(request.key, etag=request.etag, wanted=byte_range)
+        reader = await self._open_bucket(request.bucket).open(request.key, etag=request.etag, wanted=byte_range)
         async with aclosing(split_into_chunks(reader.chunks())) as chunks:
             async for chunk in chunks:
                 yield pb.ObjectChunk(data=chunk)
@@ -87,7 +87,7 @@ class BulkServicer(Servicer, bulk_pb2_grpc.BulkServicer):
                 return pb.GetPartSizesReply(sizes=sizes if sum(sizes) == attributes.object.size else ())
 
     async def OpenUpload(self, request: pb.OpenUploadRequest, context: Context) -> pb.OpenUploadReply:
-        bucket, deadline = self._bucket(request.bucket), self._context.deadline()
+        bucket, deadline = self._open_bucket(request.bucket), self._context.deadline()
         _ = await self._context.objects.bucket(OPERATOR, request.bucket, deadline=deadline)
         query = ListUploads(bucket=request.bucket, prefix=request.key)
         for row in (await self._context.meta.list_uploads(query, deadline=deadline)).uploads:
@@ -102,15 +102,15 @@ class BulkServicer(Servicer, bulk_pb2_grpc.BulkServicer):
         if head is None or head.chunk:
             raise InvalidArgument("admin.put_malformed", "the first message of a part must be its header")
         body = StreamedBody((request.chunk async for request in request_iterator), head.size)
-        return _describe_part(await self._bucket(head.bucket).put_part(head.key, head.upload, head.number, body))
+        return _describe_part(await self._open_bucket(head.bucket).put_part(head.key, head.upload, head.number, body))
 
     async def CompleteUpload(self, request: pb.CompleteUploadRequest, context: Context) -> pb.BulkResult:
         parts = [CompletedPart(number=part.number, etag=part.etag) for part in request.parts]
         return pb.BulkResult(
-            etag=await self._bucket(request.bucket).complete_upload(request.key, request.upload, parts)
+            etag=await self._open_bucket(request.bucket).complete_upload(request.key, request.upload, parts)
         )
 
-    def _bucket(self, name: str) -> OwnBucket:
+    def _open_bucket(self, name: str) -> OwnBucket:
         return OwnBucket(self._context.objects, self._context.clock, name)
 
 
@@ -126,7 +126,7 @@ def _require_batch(sizes: Sequence[int]) -> None:
 async def _run_batch(objects: Sequence[V], act: Callable[[V], Awaitable[pb.BulkResult]]) -> pb.BulkReply:
     """Runs `act` on each object. Errors that affect the whole bucket are raised; others become that object's result."""
 
-    async def attempt(entry: V) -> pb.BulkResult:
+    async def run_for_object(entry: V) -> pb.BulkResult:
         try:
             return await act(entry)
         except DwError as error:
@@ -134,7 +134,7 @@ async def _run_batch(objects: Sequence[V], act: Callable[[V], Awaitable[pb.BulkR
                 raise
             return pb.BulkResult(error=wire.encode(error))
 
-    return pb.BulkReply(results=await map_concurrent(objects, attempt, at_once=AT_ONCE))
+    return pb.BulkReply(results=await map_concurrent(objects, run_for_object, at_once=AT_ONCE))
 
 
 def _describe_part(part: CompletedPart) -> pb.UploadedPart:

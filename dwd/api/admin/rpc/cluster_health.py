@@ -90,7 +90,7 @@ def _check_groups(reply: pb.ClusterStatusReply) -> Iterator[str]:
 
 
 def _check_audit_log(reply: pb.ClusterStatusReply, *, led: bool) -> Iterator[str]:
-    """Yields problems with the audit log. The cluster runs without it, so they only count as degraded."""
+    """Yields problems with the audit log. The cluster can run without that log, so they only make it degraded."""
     if not led:
         yield f"group {AUDIT_GROUP} (audit) has no leader: requests that must be audited first are rejected"
     for node in reply.nodes:

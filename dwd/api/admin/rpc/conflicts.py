@@ -52,7 +52,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         return reply
 
     async def ListConflicts(self, request: pb.ListConflictsRequest, context: Context) -> pb.ListConflictsReply:
-        federation, row = await self._bucket(request.bucket)
+        federation, row = await self._read_bucket(request.bucket)
         config, (after_id, _, after_key) = federation.charter, request.after.partition(":")
         if request.region not in {"", *(region.name for region in config.regions)}:
             config.region_by_name(request.region)  # raises; the losers of removed regions can still be listed
@@ -70,20 +70,20 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         )
 
     async def ShowConflict(self, request: pb.ShowConflictRequest, context: Context) -> pb.ConflictInfo:
-        federation, row = await self._bucket(request.bucket)
+        federation, row = await self._read_bucket(request.bucket)
         record = await self._find_conflict(row, request.key, request.id)
         info = self._describe_conflict(row, record, federation.charter)
         for described, side in ((info.current, record.current_object), (info.loser, record.loser_row)):
             if self._context.role_of(peer_of(context)) not in CONTENTS:
                 described.no_preview = "your role is not allowed to read objects"
             elif side is not None:
-                described.preview, described.no_preview = await self._preview(row, side)
+                described.preview, described.no_preview = await self._read_preview(row, side)
         return info
 
     async def GetConflictSide(
         self, request: pb.GetConflictSideRequest, context: Context
     ) -> AsyncIterator[admin_pb2.GetObjectReply]:
-        _, row = await self._bucket(request.bucket)
+        _, row = await self._read_bucket(request.bucket)
         record = await self._find_conflict(row, request.key, request.id)
         side = record.current_object if request.current else record.loser_row
         if side is None:
@@ -97,7 +97,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
             yield reply
 
     async def ResolveConflict(self, request: pb.ResolveConflictRequest, context: Context) -> pb.ConflictOutcome:
-        federation, row = await self._bucket(request.bucket)
+        federation, row = await self._read_bucket(request.bucket)
         record, deadline = await self._find_conflict(row, request.key, request.id), self._context.deadline()
         case = OpenConflict(context=self._context.regions.objects, row=row, record=record, who=peer_of(context).name)
         new_key = await resolve(case, federation, request, self._context.regions.webhooks, deadline=deadline)
@@ -115,7 +115,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
     async def ListConflictDecisions(
         self, request: pb.ListConflictDecisionsRequest, context: Context
     ) -> pb.ListConflictDecisionsReply:
-        federation, row = await self._bucket(request.bucket)
+        federation, row = await self._read_bucket(request.bucket)
         names = {region.number: region.name for region in federation.charter.regions}
         reply = pb.ListConflictDecisionsReply()
         for decision in await inbox.decisions(self._context.meta, row.name, deadline=self._context.deadline()):
@@ -134,18 +134,18 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
     async def GetConflictStrategy(
         self, request: pb.GetConflictStrategyRequest, context: Context
     ) -> pb.ConflictStrategy:
-        return self._describe_strategy(*await self._bucket(request.bucket))
+        return self._describe_strategy(*await self._read_bucket(request.bucket))
 
     async def SetConflictStrategy(
         self, request: pb.SetConflictStrategyRequest, context: Context
     ) -> pb.ConflictStrategy:
-        federation, row = await self._bucket(request.bucket)
+        federation, row = await self._read_bucket(request.bucket)
         await set_strategy(
             self._context, row.name, name=request.strategy, hook=request.hook, keep_days=request.keep_days
         )
         return self._describe_strategy(federation, row)
 
-    async def _bucket(self, name: str) -> tuple[Federation, BucketRow]:
+    async def _read_bucket(self, name: str) -> tuple[Federation, BucketRow]:
         regions, deadline = self._context.regions, self._context.deadline()
         federation = await regions.paxos.federation(deadline=deadline)
         return federation, await fresh_bucket(regions.objects, name, deadline=deadline)
@@ -155,7 +155,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         dot = inbox.parse_conflict_id(conflict_id) if conflict_id else None
         return await inbox.find(self._context.meta, row.name, key, dot, deadline=self._context.deadline())
 
-    async def _preview(self, row: BucketRow, side: ObjectRow) -> tuple[bytes, str]:
+    async def _read_preview(self, row: BucketRow, side: ObjectRow) -> tuple[bytes, str]:
         """Returns the first bytes of a version in the conflict, or why they cannot be read."""
         objects, deadline = self._context.regions.objects, self._context.deadline()
         try:

@@ -112,7 +112,7 @@ async def compact_group(
     """
     group = GroupId(request.group)
     if forwarded:
-        return pb.CompactGroupReply(nodes=[await _compact_here(context, group)])
+        return pb.CompactGroupReply(nodes=[await _compact_locally(context, group)])
     (status,) = (await raft_status(context, frozenset({group}), local=False)).groups
     holders = [NodeId(parse_hex_id(member.node)) for member in status.members]
     if request.node:
@@ -124,12 +124,14 @@ async def compact_group(
                 hint=f"run `dwctl raft member list {group}` to list the members",
             )
         holders = [node]
-    return pb.CompactGroupReply(nodes=await map_concurrent(holders, lambda node: _compact(context, node, request)))
+    return pb.CompactGroupReply(
+        nodes=await map_concurrent(holders, lambda node: _compact_on_node(context, node, request))
+    )
 
 
-async def _compact(context: AdminContext, node: NodeId, request: pb.CompactGroupRequest) -> pb.Compacted:
+async def _compact_on_node(context: AdminContext, node: NodeId, request: pb.CompactGroupRequest) -> pb.Compacted:
     if node == context.node:
-        return await _compact_here(context, GroupId(request.group))
+        return await _compact_locally(context, GroupId(request.group))
     try:
         stub = stub_of(context, node)
         (compacted,) = (await call(stub.CompactGroup, request, seconds=OPERATION_SECONDS, mutation=True)).nodes
@@ -138,7 +140,7 @@ async def _compact(context: AdminContext, node: NodeId, request: pb.CompactGroup
     return compacted
 
 
-async def _compact_here(context: AdminContext, group: GroupId) -> pb.Compacted:
+async def _compact_locally(context: AdminContext, group: GroupId) -> pb.Compacted:
     try:
         report = await context.host.compact(group)
     except DwError as error:

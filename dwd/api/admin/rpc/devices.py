@@ -1,4 +1,7 @@
-"""The Devices service. Each node reports its own devices, and the control group fills in for unreachable nodes."""
+"""The Devices service.
+
+Each node reports its own devices. Devices of unreachable nodes are described from the control group's records.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +50,7 @@ async def _list_local_devices(context: AdminContext) -> pb.ListDevicesReply:
     for report in await context.blocks.devices():
         row = topology.device(report.device)
         if row is not None and row.node == context.node:
-            info = _describe(topology, row, report, now_ms)
+            info = _describe_device(topology, row, report, now_ms)
             if report.device in states:
                 info.scrub.CopyFrom(_describe_scrub(*states[report.device], period, now_ms))
             reply.devices.append(info)
@@ -71,7 +74,7 @@ async def list_devices(context: AdminContext) -> pb.ListDevicesReply:
         context, lambda to: devices_pb2_grpc.DevicesStub(to).ListDevices, request, partial(_list_local_devices, context)
     )
     reported = {device.id: device for reply in replies.values() for device in reply.devices}
-    devices = [reported.get(hex_id(row.device)) or _describe(topology, row, None) for row in topology.devices]
+    devices = [reported.get(hex_id(row.device)) or _describe_device(topology, row, None) for row in topology.devices]
     for device in devices:
         for reply in replies.values():
             device.avoided.extend(avoidance for avoidance in reply.avoided if avoidance.device == device.id)
@@ -80,7 +83,7 @@ async def list_devices(context: AdminContext) -> pb.ListDevicesReply:
     return pb.ListDevicesReply(devices=devices, unused=unused, scrub_period_days=context.scrub.period_days)
 
 
-def _describe(topology: Topology, row: DeviceRow, report: DeviceReport | None, now_ms: int = 0) -> pb.Device:
+def _describe_device(topology: Topology, row: DeviceRow, report: DeviceReport | None, now_ms: int = 0) -> pb.Device:
     node = topology.node(row.node)
     info = pb.Device(
         id=hex_id(row.device),

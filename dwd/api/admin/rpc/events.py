@@ -51,7 +51,10 @@ _BY_SUBJECT = {
 KINDS = frozenset(
     {*_BY_SUBJECT, *(f"{subject}.{word}" for subject, words in _BY_SUBJECT.items() for word in words.split())}
 )
-"""The event kinds of this release, and their prefixes. Others are refused unless they occur in the history."""
+"""The event kinds of this release, and their prefixes.
+
+A filter on any other kind is refused, unless the history holds an event of that kind.
+"""
 LIST_DEFAULT = 100
 _WHOLE_ID = re.compile(r"[0-9a-f]{16}")
 
@@ -112,7 +115,7 @@ def event_message(row: EventRow) -> pb.Event:
 
 
 def node_subject(topology: Topology, wanted: str) -> str:
-    """Returns the event subject of a node, given its name or ID. The node may have been removed.
+    """Returns the tag under which events about a node are filed, given its name or ID. The node may be removed.
 
     Raises NotFound or InvalidArgument.
     """
@@ -124,7 +127,10 @@ def node_subject(topology: Topology, wanted: str) -> str:
 
 
 def device_subject(topology: Topology, wanted: str) -> str:
-    """Returns a device's event subject. A removed node's device needs its full id. Raises NotFound, InvalidArgument."""
+    """Returns the tag under which events about a device are filed. Raises NotFound or InvalidArgument.
+
+    `wanted` may be an id prefix, except that a device of a removed node needs its full id.
+    """
     if _WHOLE_ID.fullmatch(wanted) is None:
         known = {hex_id(row.device): "" for row in topology.devices}
         wanted = resolve_id_prefix(wanted, known, what="device", see="dwctl device list")

@@ -55,13 +55,13 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
         federation, peers = await select_peer_regions(self._context)
         all_backlogs = await backlogs(self._context.meta, deadline=self._context.deadline())
 
-        async def link_to(region: Region) -> pb.GeoLink:
+        async def describe_link(region: Region) -> pb.GeoLink:
             region_backlogs = [backlog for backlog in all_backlogs if backlog.region == region.number]
             link = pb.GeoLink(region=region.name, lag=self._summarize_lag(region_backlogs))
             link.state, link.why = await link_state(self._context, federation, region, region_backlogs)
             return link
 
-        return pb.GeoStatusReply(region=federation.own.name, links=await map_concurrent(peers, link_to))
+        return pb.GeoStatusReply(region=federation.own.name, links=await map_concurrent(peers, describe_link))
 
     async def GeoLag(self, request: pb.GeoLagRequest, context: Context) -> pb.GeoLagReply:
         meta, bucket, deadline = self._context.meta, request.bucket, self._context.deadline()
@@ -97,7 +97,7 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
                 )
             shown = page.sightings[: LISTED_MAX // len(peers)]
             reply.changes.extend(
-                self._change(bucket, region, version, _describe_delivery(version)) for version in shown
+                self._describe_change(bucket, region, version, _describe_delivery(version)) for version in shown
             )
             reply.more |= page.more or len(shown) < len(page.sightings)
         return reply
@@ -109,7 +109,7 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
             async for page in dead_letters.list_dead_letters(
                 meta, bucket, region.number, key=request.key, deadline=deadline
             ):
-                changes += [self._change(bucket, region, letter, Cause.REFUSED) for letter in page]
+                changes += [self._describe_change(bucket, region, letter, Cause.REFUSED) for letter in page]
                 if len(changes) > LISTED_MAX:
                     return pb.GeoChanges(changes=changes[:LISTED_MAX], more=True)
         return pb.GeoChanges(changes=changes)
@@ -123,10 +123,10 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
         return reply
 
     async def VerifyRegions(self, request: pb.CompareRegionsRequest, context: Context) -> pb.CompareRegionsReply:
-        return await self._compare(request, mend=False)
+        return await self._compare_next_batch(request, mend=False)
 
     async def SyncRegions(self, request: pb.CompareRegionsRequest, context: Context) -> pb.CompareRegionsReply:
-        return await self._compare(request, mend=True)
+        return await self._compare_next_batch(request, mend=True)
 
     async def GetBandwidth(self, request: pb.GetBandwidthRequest, context: Context) -> pb.BandwidthReply:
         _, peers = await select_peer_regions(self._context, region=request.region)
@@ -152,8 +152,11 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
             if backlog.parked and backlog.region == peer.number
         ]
 
-    async def _compare(self, request: pb.CompareRegionsRequest, *, mend: bool) -> pb.CompareRegionsReply:
-        """Compares the next batch with the first unfinished region. With `mend`, it also repairs differences."""
+    async def _compare_next_batch(self, request: pb.CompareRegionsRequest, *, mend: bool) -> pb.CompareRegionsReply:
+        """Compares the next batch of objects with the first peer region that is not yet fully compared.
+
+        With `mend`, it also repairs the differences.
+        """
         reply = pb.CompareRegionsReply(began_unix_ms=self._context.clock.unix_ms() + SKEW_MS_MAX)
         token = _NEXT.fullmatch(request.next or "0:0:")
         if token is None:
@@ -181,7 +184,10 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
         return reply
 
     async def _compare_accounts(self, region: Region, reply: pb.CompareRegionsReply) -> bool:
-        """Compares users, keys and buckets, to detect those that only the peer has. Returns whether it responded."""
+        """Compares users, keys and buckets with a peer region, and returns whether the peer responded.
+
+        This detects entries that only the peer has. A difference or an error is added to `reply`.
+        """
         try:
             if not await self._context.regions.accounts.is_equal(region, deadline=self._context.deadline(STEP_SECONDS)):
                 reply.comparisons.add(region=region.name, trouble="users, keys or buckets are still being replicated")
@@ -199,7 +205,9 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
             refused=diff.counts[Cause.REFUSED],
             damaged=diff.counts[Cause.DAMAGED],
             differences=[
-                self._change(diff.bucket, own if example.lacked_here else diff.region, example.newer, example.cause)
+                self._describe_change(
+                    diff.bucket, own if example.lacked_here else diff.region, example.newer, example.cause
+                )
                 for example in diff.examples
             ],
             oldest_unix_ms=stamp_ms(Stamp(diff.oldest)),
@@ -212,17 +220,21 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
             info.root_there, info.versions_there = diff.there.digest.hex(), diff.there.versions
         return info
 
-    def _change(self, bucket: str, region: Region, one: Sighting, state: str) -> pb.GeoChange:
+    def _describe_change(self, bucket: str, region: Region, version: Sighting, state: str) -> pb.GeoChange:
         return pb.GeoChange(
             bucket=bucket,
-            key=one.slot.key,
-            version=version_name(one.slot.name),
-            kind="conflict record" if is_hidden_version(one.slot.name) else "deletion" if one.deleted else "write",
+            key=version.slot.key,
+            version=version_name(version.slot.name),
+            kind="conflict record"
+            if is_hidden_version(version.slot.name)
+            else "deletion"
+            if version.deleted
+            else "write",
             region=region.name,
             state=state,
-            bytes=one.size,
-            age_seconds=max(self._context.clock.unix_ms() - stamp_ms(one.since), 0) / 1000,
-            why=one.reason,
+            bytes=version.size,
+            age_seconds=max(self._context.clock.unix_ms() - stamp_ms(version.since), 0) / 1000,
+            why=version.reason,
         )
 
     def _summarize_lag(self, entries: Sequence[Backlog]) -> pb.GeoLagFigures:
@@ -258,7 +270,7 @@ async def select_peer_regions(
 async def link_state(
     context: AdminContext, federation: Federation, region: Region, backlogs: Sequence[Backlog]
 ) -> tuple[LinkState, str]:
-    """Returns the state of the link that has these backlogs, and its reason."""
+    """Probes the replication link to `region`. Returns the link's state and the reason for that state."""
     if federation.own.state is RegionState.REMOVED:
         return LinkState.UNREACHABLE, f"region {federation.own.name} was removed from the federation"
     for end in (federation.own, region):
@@ -290,8 +302,9 @@ async def _classify_reachable_link(
 
 
 async def _find_blocker(context: AdminContext, backlog: Backlog) -> str:
-    """Returns why a backlog is stuck, or "". Shards store per-version failures; only the sender knows of failed
-    batches.
+    """Returns why a replication backlog is stuck, or "" if no reason is known.
+
+    Only the sender knows of failed batches, while the shards store the failures of single versions. Both are checked.
     """
     meta, bucket = context.meta, backlog.bucket
     if not meta.view.shared_bucket_id(bucket):

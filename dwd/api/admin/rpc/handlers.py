@@ -1,4 +1,4 @@
-"""Serves the registered services over gRPC. A servicer is loaded by the first call that is admitted to it."""
+"""Serves the registered services over gRPC. Each servicer is loaded lazily, on its first admitted call."""
 
 from __future__ import annotations
 
@@ -37,16 +37,16 @@ class AdminHandlers(grpc.GenericRpcHandler):
         method = handler_call_details.method.removeprefix(PREFIX)
         descriptor = method_descriptor(method)
 
-        async def reply(request: Any, context: Any) -> Any:
+        async def serve_unary(request: Any, context: Any) -> Any:
             return await (await resolve_method(self._servicers, method))(request, context)
 
-        async def replies(request: Any, context: Any) -> AsyncGenerator[Any, None]:
+        async def serve_stream(request: Any, context: Any) -> AsyncGenerator[Any, None]:
             async with aclosing((await resolve_method(self._servicers, method))(request, context)) as source:
                 async for message in source:
                     yield message
 
         return _HANDLERS[descriptor.client_streaming, descriptor.server_streaming](
-            replies if descriptor.server_streaming else reply,
+            serve_stream if descriptor.server_streaming else serve_unary,
             message_factory.GetMessageClass(descriptor.input_type).FromString,
             message_factory.GetMessageClass(descriptor.output_type).SerializeToString,
         )

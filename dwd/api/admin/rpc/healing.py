@@ -276,7 +276,7 @@ async def list_local_repairs(context: AdminContext, wanted: RepairFilter) -> pb.
         return repairs.find(wanted)
 
     matches = await asyncio.to_thread(flush_and_search)
-    return pb.ListRepairsReply(repairs=[_repair(context, entry) for entry in matches])
+    return pb.ListRepairsReply(repairs=[_describe_repair(context, entry) for entry in matches])
 
 
 async def call_on_all_nodes(
@@ -348,7 +348,7 @@ def _describe_deferred(context: AdminContext, parked: DeferredRepair, now: float
     )
 
 
-def _repair(context: AdminContext, entry: Entry) -> pb.Repair:
+def _describe_repair(context: AdminContext, entry: Entry) -> pb.Repair:
     return pb.Repair(
         at_ms=entry.at_ms,
         node=hex_id(context.node),

@@ -46,7 +46,9 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
 
     async def GetIamPolicy(self, request: pb.IamName, context: Context) -> pb.IamPolicy:
         await (
-            self._refresh() if request.name in BUILT_IN else iam.read_entity(self._context, Entity.POLICY, request.name)
+            self._refresh_view()
+            if request.name in BUILT_IN
+            else iam.read_entity(self._context, Entity.POLICY, request.name)
         )
         policy = self._describe_policy(request.name)
         policy.document = document_of(self._context.meta.view, request.name)
@@ -62,28 +64,29 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         return await self._delete(Entity.POLICY, request.name)
 
     async def AttachIamPolicy(self, request: pb.IamAttachment, context: Context) -> pb.IamPolicy:
-        return await self._attach(request, present=True)
+        return await self._set_attachment(request, present=True)
 
     async def DetachIamPolicy(self, request: pb.IamAttachment, context: Context) -> pb.IamPolicy:
-        return await self._attach(request, present=False)
+        return await self._set_attachment(request, present=False)
 
     async def CreateIamGroup(self, request: pb.IamGroup, context: Context) -> pb.IamGroup:
         group = iam.build_create_edit(
             self._context, Entity.GROUP, request.name, iam.build_references(Entity.POLICY, request.policies)
         )
-        members = await self._links(Entity.USER, Entity.GROUP.reference(request.name), request.users)
+        members = await self._build_link_edits(Entity.USER, Entity.GROUP.reference(request.name), request.users)
         await iam.change(self._context, group, *members)
-        return self._group(request.name)
+        return self._describe_group(request.name)
 
     async def ListIamGroups(self, request: pb.ListIamRequest, context: Context) -> pb.ListIamGroupsReply:
-        return pb.ListIamGroupsReply(groups=await self._describe_all(Entity.GROUP, self._group))
+        return pb.ListIamGroupsReply(groups=await self._describe_all(Entity.GROUP, self._describe_group))
 
     async def SetIamGroup(self, request: pb.SetIamGroupRequest, context: Context) -> pb.IamGroup:
         reference = Entity.GROUP.reference(request.name)
         await iam.change(
-            self._context, *await self._links(Entity.USER, reference, request.add_users, request.remove_users)
+            self._context,
+            *await self._build_link_edits(Entity.USER, reference, request.add_users, request.remove_users),
         )
-        return self._group(request.name)
+        return self._describe_group(request.name)
 
     async def DeleteIamGroup(self, request: pb.IamName, context: Context) -> pb.DeleteIamReply:
         return await self._delete(Entity.GROUP, request.name)
@@ -99,7 +102,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             entities.GENERATION: secrets.token_hex(8),
         }
         role = iam.build_create_edit(self._context, Entity.ROLE, request.name, attributes)
-        trusted = await self._links(Entity.USER, Entity.ROLE.reference(request.name), request.users)
+        trusted = await self._build_link_edits(Entity.USER, Entity.ROLE.reference(request.name), request.users)
         await iam.change(self._context, role, *trusted)
         _ = await ensure_sealing_key(self._context.meta, self._context.keyring(), self._context.deadline())
         return self._describe_role(request.name)
@@ -124,12 +127,12 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         if request.revoke_sessions or request.claims or changes.get(entities.DISABLED):
             changes[entities.GENERATION] = secrets.token_hex(8)
         reference = Entity.ROLE.reference(request.name)
-        trusted = await self._links(Entity.USER, reference, request.add_users, request.remove_users)
+        trusted = await self._build_link_edits(Entity.USER, reference, request.add_users, request.remove_users)
         await iam.change(self._context, edit_of(Entity.ROLE, request.name, changes), *trusted)
         return self._describe_role(request.name)
 
     async def DeleteIamRole(self, request: pb.IamName, context: Context) -> pb.DeleteIamReply:
-        await self._refresh()
+        await self._refresh_view()
         reference = Entity.ROLE.reference(request.name)
         trusted = iam.build_link_edits(
             Entity.USER, self._list_holders(Entity.USER, reference), reference, present=False
@@ -168,12 +171,12 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         else:
             _ = await iam.read_entity(self._context, Entity.PROVIDER, name)
             await sign_on.disable(name, by=by)
-            await self._refresh()
+            await self._refresh_view()
         return self._describe_provider(name)
 
     async def GetAccessKey(self, request: pb.GetAccessKeyRequest, context: Context) -> admin_pb2.AccessKey:
         row, meta = await users.set_access_key(self._context, request.id, enabled=None), self._context.meta
-        await self._refresh()
+        await self._refresh_view()
         key = key_message(meta.view, row, await last_uses(meta, self._context.clock))
         key.policy = meta.view.iam(Entity.KEY, row.access_key).get(DOCUMENT, "")
         return key
@@ -181,17 +184,21 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
     async def VerifyAccessKey(self, request: pb.VerifyAccessKeyRequest, context: Context) -> pb.VerifyAccessKeyReply:
         return pb.VerifyAccessKeyReply(matches=await users.has_secret(self._context, request.id, request.secret))
 
-    async def _attach(self, request: pb.IamAttachment, *, present: bool) -> pb.IamPolicy:
+    async def _set_attachment(self, request: pb.IamAttachment, *, present: bool) -> pb.IamPolicy:
         named = {Entity.USER: request.users, Entity.GROUP: request.groups, Entity.ROLE: request.roles}
         reference, edits = Entity.POLICY.reference(request.name), []
         for kind, names in named.items():
-            edits += await (self._links(kind, reference, names) if present else self._links(kind, reference, (), names))
+            edits += await (
+                self._build_link_edits(kind, reference, names)
+                if present
+                else self._build_link_edits(kind, reference, (), names)
+            )
         if not edits:
             raise InvalidArgument("iam.nobody", "a user, a group or a role is required", hint="name at least one")
         await iam.change(self._context, *edits)
         return self._describe_policy(request.name)
 
-    async def _links(
+    async def _build_link_edits(
         self, kind: Entity, reference: str, added: Sequence[str], removed: Sequence[str] = ()
     ) -> list[entities.IamEdit]:
         """Returns the edits that add and remove a reference.
@@ -199,7 +206,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         Raises NotFound if a reference to remove is absent, so that a typo is not mistaken for a revocation.
         """
         if removed:
-            await self._refresh()
+            await self._refresh_view()
         for name in removed:
             if reference not in self._context.meta.view.iam(kind, name):
                 message = f"{kind.label} {name[:128]!r} does not have {reference[:140].replace(':', ' ', 1)}"
@@ -214,14 +221,14 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         return pb.DeleteIamReply()
 
     async def _describe_all(self, kind: Entity, message: Callable[[str], M]) -> list[M]:
-        await self._refresh()
+        await self._refresh_view()
         messages = []
         for name in self._context.meta.view.iam_names(kind):
             messages.append(message(name))
             await asyncio.sleep(0)
         return messages
 
-    async def _refresh(self) -> None:
+    async def _refresh_view(self) -> None:
         await self._context.meta.refresh_view(deadline=self._context.deadline())
 
     def _list_holders(self, kind: Entity, reference: str) -> list[str]:
@@ -232,7 +239,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         holders = [self._list_holders(kind, Entity.POLICY.reference(name)) for kind in kinds]
         return pb.IamPolicy(name=name, built_in=name in BUILT_IN, users=holders[0], groups=holders[1], roles=holders[2])
 
-    def _group(self, name: str) -> pb.IamGroup:
+    def _describe_group(self, name: str) -> pb.IamGroup:
         policies = Entity.POLICY.list_referenced(self._context.meta.view.iam(Entity.GROUP, name))
         return pb.IamGroup(
             name=name, users=self._list_holders(Entity.USER, Entity.GROUP.reference(name)), policies=policies

@@ -44,7 +44,10 @@ class AdminInvoker:
     """Raises Unavailable while the replica of the control group is stale. None skips that check."""
 
     async def authorize(self, request: Request, role: Role, message: Callable[[], Message]) -> None:
-        """Checks the role, and that the control group's replica is fresh. A direct caller must finish the request."""
+        """Checks that the role may call the method, and that the control group's local replica is fresh.
+
+        Code that calls this method directly must finish `request` itself.
+        """
         method = PREFIX + request.action
         try:
             require_method(role, method)
@@ -56,13 +59,16 @@ class AdminInvoker:
             await self.ensure_fresh()
 
     async def unary(self, call: AdminCall, *, dry_run: bool = False) -> Any:
-        """Returns the reply. A dry run is checked and recorded, but does not reach the servicer."""
+        """Calls a unary method and returns its reply. A dry run is checked and recorded, but skips the servicer."""
         behaviour = await self._authorize_and_bind(call, dry_run=dry_run)
         with bind_caller(call.peer):
             return await calls.run_unary(self.middleware, call.request, call.message(), behaviour)
 
     async def poll(self, call: AdminCall) -> Any:
-        """Reads the cluster's state without the middleware's checks. Only a refusal is recorded."""
+        """Calls a method that reads the cluster's state, with authorization but without the middleware's checks.
+
+        The call is recorded only if it is refused.
+        """
         behaviour, message = await self._authorize_and_bind(call), call.message()
         calls.populate_request(call.request, message)
         with bind_caller(call.peer), self.middleware.record_denials(call.request):
@@ -82,7 +88,7 @@ class AdminInvoker:
                 yield reply
 
     async def upload(self, call: AdminCall, messages: AsyncIterator[Message]) -> Any:
-        """Calls a method that takes a stream. `messages` includes the first."""
+        """Calls a client-streaming method. `messages` is the whole stream, including the call's first message."""
         behaviour = await self._authorize_and_bind(call)
         with bind_caller(call.peer):
             return await calls.run_client_stream(self.middleware, call.request, messages, behaviour)
@@ -90,9 +96,9 @@ class AdminInvoker:
     async def _authorize_and_bind(self, call: AdminCall, *, dry_run: bool = False) -> Callable[[Any], Any]:
         with self.middleware.record_denials(call.request):
             await self.authorize(call.request, call.role, call.message)
-        method = _skip if dry_run else await resolve_method(self.servicers, call.request.action)
+        method = _skip_servicer if dry_run else await resolve_method(self.servicers, call.request.action)
         return lambda message: method(message, None)
 
 
-async def _skip(_message: Message, _context: None) -> None:
+async def _skip_servicer(_message: Message, _context: None) -> None:
     """Stands in for the servicer in a dry run."""

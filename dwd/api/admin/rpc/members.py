@@ -1,7 +1,7 @@
 """Handles operators' changes to the membership of a Raft group.
 
-The group's leader validates a change, the control group stores it as a pin, and a background worker applies it.
-`dwd.meta.core.pins` explains why.
+The group's leader validates a change. The control group stores the result as a pin: a fixed member list that overrides
+automatic membership. A background worker applies the pin. `dwd.meta.core.pins` explains why.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ async def change_members(
             context,
             GroupId(request.group),
             forwarded=forwarded,
-            here=lambda: _change(context, request),
+            here=lambda: _change_on_leader(context, request),
             there=lambda stub, seconds: call(stub.ChangeMembers, request, seconds=seconds, mutation=True),
         )
     except Unavailable:
@@ -57,7 +57,7 @@ async def change_members(
     return pb.ChangeMembersReply(group=AUDIT_GROUP, membership="auto", remarks=(remark,), changed=changed)
 
 
-async def _change(context: AdminContext, request: pb.ChangeMembersRequest) -> pb.ChangeMembersReply:
+async def _change_on_leader(context: AdminContext, request: pb.ChangeMembersRequest) -> pb.ChangeMembersReply:
     """Validates and stores the change. It runs on the leader, which knows which members respond."""
     group = GroupId(request.group)
     topology = context.meta.view.topology()

@@ -37,7 +37,7 @@ def report_local_protection(context: AdminContext) -> pb.StoredProtection:
 
 
 def sum_protection(reports: Sequence[pb.StoredProtection]) -> pb.StoredProtection:
-    """Combines the nodes' reports. Tolerances are left out while they may be too high."""
+    """Combines the nodes' reports. Failure tolerances are omitted during a recount, when they may be too high."""
     epochs = {report.layout_epoch for report in reports}
     buckets = {bucket for report in reports for bucket in report.unconverted_buckets}
     total = pb.StoredProtection(

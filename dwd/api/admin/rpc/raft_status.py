@@ -73,7 +73,10 @@ def get_local_raft_status(context: AdminContext, groups: Collection[GroupId]) ->
 
 
 def _add_pending_changes(replica: pb.RaftReplica, status: GroupStatus, topology: Topology) -> None:
-    """Adds the membership mode and pending changes. A corrupt pin is reported in the reply instead of raised."""
+    """Adds the group's membership mode and pending membership changes to `replica`.
+
+    If the stored member list (the pin) is corrupt, the error is reported in the reply instead of raised.
+    """
     try:
         replica.membership = "pinned" if pin_of(topology, status.group) is not None else "auto"
         pending = list_pending_changes(
@@ -158,12 +161,12 @@ def _describe_group(group: GroupId, replicas: list[pb.RaftReplica]) -> pb.RaftGr
         if member.replica in own:
             info.own.CopyFrom(own[member.replica])
             del info.own.members[:]
-        _assess(info, led=bool(leading))
+        _set_member_state(info, led=bool(leading))
         summary.joint = summary.joint or member.outgoing
     return summary
 
 
-def _assess(member: pb.RaftMember, *, led: bool) -> None:
+def _set_member_state(member: pb.RaftMember, *, led: bool) -> None:
     """Sets the member's state to the worse of the leader's view and the member's own report."""
     if member.HasField("own"):
         if member.own.quarantined:

@@ -75,9 +75,9 @@ async def plan_recovery(context: AdminContext, places: Sequence[str]) -> pb.Reco
     """
     discovered = await _discover_nodes(context, places)
     answers = await _inspect_all(context)
-    plan = _plan(context, answers)
-    _require_lost(context, plan)
-    _require_gone(context, plan, answers, discovered)
+    plan = _build_plan(context, answers)
+    _require_lost_quorum(context, plan)
+    _require_fenced_nodes_down(context, plan, answers, discovered)
     return _describe_plan(context, plan)
 
 
@@ -92,9 +92,9 @@ async def apply_recovery(
     answers = await _inspect_all(context)
     order = _find_saved_order(answers, wanted)
     if order is None:
-        plan = _plan(context, answers)
-        _require_lost(context, plan)
-        _require_gone(context, plan, answers, discovered)
+        plan = _build_plan(context, answers)
+        _require_lost_quorum(context, plan)
+        _require_fenced_nodes_down(context, plan, answers, discovered)
         order = _create_order(context, plan, wanted, ordered_by)
     elif context.node not in order.plan.nodes:
         raise _make_excluded_error()
@@ -102,19 +102,19 @@ async def apply_recovery(
     done = {answer.report.node for answer in answers if answer.report.epoch == order.epoch}
     waiting = [node for node in order.plan.nodes if node not in done]
     if waiting:
-        await _prepare(context, order, waiting, names)
+        await _save_order_on_nodes(context, order, waiting, names)
         yield pb.RecoveryProgress(
             step=f"{counted(len(order.plan.nodes), 'node has', 'nodes have')} saved the recovery plan"
         )
     for node in sorted(waiting, key=lambda n: (not order.get_installations(n), n)):
-        await _commit(context, order, node)
+        await _execute_order_on_node(context, order, node)
         resumed = [installation.group for installation in order.get_installations(node)]
         what = f"resumes {counted(len(resumed), 'group')}" if resumed else "continues"
         yield pb.RecoveryProgress(step=f"{names.get(node, hex_id(node))} {what} in epoch {epoch_name(order.epoch)}")
     if gap := build_audit_gap_event(order):
         context.note_event(gap)  # it waits in the spool until the audit group has a leader
     yield pb.RecoveryProgress(step="waiting for the control group to record the recovery")
-    await _record(context, order)
+    await _record_recovery(context, order)
     _log.warning("recovery finished", epoch=epoch_name(order.epoch), plan=order.plan.hash, ordered_by=ordered_by)
     groups = [installation.group for installation in order.installations]
     warnings = [gap.detail] if gap else []
@@ -158,7 +158,7 @@ async def _discover_nodes(context: AdminContext, places: Sequence[str]) -> froze
     return discovered
 
 
-def _require_gone(
+def _require_fenced_nodes_down(
     context: AdminContext, plan: RecoveryPlan, answers: Sequence[_Answer], discovered: frozenset[NodeId]
 ) -> None:
     """Raises SafetyRefused if a node that the recovery would fence is still running."""
@@ -203,7 +203,7 @@ async def _inspect_node(context: AdminContext, node: NodeId) -> _Answer | None:
         return None
 
 
-def _plan(context: AdminContext, answers: Sequence[_Answer]) -> RecoveryPlan:
+def _build_plan(context: AdminContext, answers: Sequence[_Answer]) -> RecoveryPlan:
     groups = (CONTROL_GROUP,) if context.meta.view.topology_or_none() is None else context.meta.groups()
     plan = make_plan((answer.report for answer in answers), context.known_nodes(), sorted(groups))
     if context.node not in plan.nodes:
@@ -219,7 +219,7 @@ def _make_excluded_error() -> SafetyRefused:
     )
 
 
-def _require_lost(context: AdminContext, plan: RecoveryPlan) -> None:
+def _require_lost_quorum(context: AdminContext, plan: RecoveryPlan) -> None:
     if not plan.groups:
         names = _map_node_names(context)
         moved = [f"{names.get(hint.node, hex_id(hint.node))} at {hint.address}" for hint in context.finder.moved()]
@@ -280,7 +280,7 @@ def _create_order(context: AdminContext, plan: RecoveryPlan, plan_hash: str, ord
     )
 
 
-async def _prepare(
+async def _save_order_on_nodes(
     context: AdminContext, order: RecoveryOrder, nodes: Sequence[NodeId], names: dict[NodeId, str]
 ) -> None:
     """Persists the order on all the nodes, without executing it. Raises Unavailable or Conflict."""
@@ -309,7 +309,7 @@ async def _prepare(
             )
 
 
-async def _commit(context: AdminContext, order: RecoveryOrder, node: NodeId) -> None:
+async def _execute_order_on_node(context: AdminContext, order: RecoveryOrder, node: NodeId) -> None:
     if node == context.node:
         await context.recovery.obey()
     else:
@@ -326,7 +326,7 @@ async def commit_here(context: AdminContext, epoch: int) -> None:
     await context.recovery.obey()
 
 
-async def _record(context: AdminContext, order: RecoveryOrder) -> None:
+async def _record_recovery(context: AdminContext, order: RecoveryOrder) -> None:
     """Records the recovery, retrying until the control group has a leader. Raises the last error on timeout."""
     deadline = context.clock.monotonic() + RECORD_SECONDS
     while True:

@@ -104,7 +104,7 @@ def local_redundancy(context: AdminContext, bucket: str) -> pb.BucketHoldingRepl
 
 
 def survival(shard: pb.ShardHolding) -> Survival:
-    """Decodes a leader's report on one of its shards."""
+    """Decodes a shard leader's report of how many device losses the shard's blocks can survive."""
     return Survival(
         group=GroupId(shard.group),
         rows_tell=shard.rows_tell,
@@ -143,7 +143,7 @@ async def _read_block_counts(context: AdminContext, group: GroupId, bucket: str)
 
 
 def _add_counts(context: AdminContext, stored: Counter[Holding], rows: Iterable[Holding]) -> Counter[Holding]:
-    """Adds the rows to `stored`. Remote tiers appear as operators wrote them."""
+    """Adds the block counts of `rows` to `stored`. A remote tier is listed under the name that the operator gave."""
     topology = context.meta.view.topology()
     for row in rows:
         profile = topology.setting(row.profile) if is_remote_tier(row.profile) else row.profile

@@ -94,7 +94,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
             encryption=keys.parse_encryption(request.encryption, request.named_key),
             deadline=self._context.deadline(),
         )
-        reply = _bucket(bucket, self._context)
+        reply = _describe_bucket(bucket, self._context)
         if warning := await keys.replicate_named_key(self._context, request.named_key):
             reply.region_warning = warning
         return reply
@@ -106,8 +106,11 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
     async def ListBuckets(self, request: pb.ListBucketsRequest, context: Context) -> pb.ListBucketsReply:
         deadline = self._context.deadline()
         peer = peer_of(context)
-        scope, buckets = scope_of(self._context.meta.view, peer.name, peer.key), await self._buckets(request, deadline)
-        visible = {info.name: _bucket(info, self._context) for info in buckets if covers(scope, info.name)}
+        scope, buckets = (
+            scope_of(self._context.meta.view, peer.name, peer.key),
+            await self._list_buckets(request, deadline),
+        )
+        visible = {info.name: _describe_bucket(info, self._context) for info in buckets if covers(scope, info.name)}
         if not request.without_usage:
             await self._add_usage(visible, deadline)
         return pb.ListBucketsReply(buckets=visible.values())
@@ -118,7 +121,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         if row is None:
             message = f"bucket {request.name[:63]!r} not found"
             raise NotFound("objects.no_such_bucket", message, hint="see `dwctl bucket list`")
-        bucket = _bucket(bucket_info(row), self._context)
+        bucket = _describe_bucket(bucket_info(row), self._context)
         await self._add_usage({bucket.name: bucket}, deadline)
         return bucket
 
@@ -130,7 +133,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
             bucket.packed_bytes += used.packed
             bucket.stored_bytes += used.stored
 
-    async def _buckets(self, request: pb.ListBucketsRequest, deadline: float) -> Iterable[BucketInfo]:
+    async def _list_buckets(self, request: pb.ListBucketsRequest, deadline: float) -> Iterable[BucketInfo]:
         if request.limit:
             query = ListBuckets(after=request.after, limit=min(request.limit, LIST_PAGE_MAX))
             return map(bucket_info, (await self._context.meta.read(query, deadline=deadline)).buckets)
@@ -241,7 +244,7 @@ async def list_settings(context: AdminContext, request: pb.ListSettingsRequest) 
     return pb.ListSettingsReply(node=hex_id(context.node), settings=rows)
 
 
-def _bucket(info: BucketInfo, context: AdminContext) -> pb.Bucket:
+def _describe_bucket(info: BucketInfo, context: AdminContext) -> pb.Bucket:
     goal = context.topology.goal(info.name)
     return pb.Bucket(
         name=info.name,

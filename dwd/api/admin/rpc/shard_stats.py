@@ -15,14 +15,15 @@ from dwd.base.ids import GroupId, group_kind
 from dwd.pb.admin.v1 import admin_pb2 as pb
 
 FIGURES_SECONDS = 1.0
-"""A shard that takes longer to count is omitted. This is shorter than the caller's timeout."""
+"""The time allowed to count one shard; a slower shard is omitted. It is shorter than the caller's timeout."""
 SILENT_SECONDS = 3.0
 """A leader that has been silent this long may no longer be the leader."""
 
 
 async def add_local_stats(context: AdminContext, reply: pb.NodeStatusReply) -> None:
-    """Adds the statistics of the shards that this node leads, and of leaderless shards with a replica here. Also adds
-    the totals, which older daemons use.
+    """Adds the statistics of the shards that this node leads, and of leaderless shards with a local replica.
+
+    Also adds the totals over the shards that this node leads, which older daemons use.
     """
     local_groups = frozenset(context.host.groups())
     results = await asyncio.gather(
@@ -30,12 +31,12 @@ async def add_local_stats(context: AdminContext, reply: pb.NodeStatusReply) -> N
     )
     reply.shards.extend(figures for figures in results if figures is not None)
     reply.by_shard = True
-    _sum(reply.usage, reply.redundancy, (figures for figures in reply.shards if figures.leads))
+    _fill_totals(reply.usage, reply.redundancy, (figures for figures in reply.shards if figures.leads))
 
 
 async def _read_shard_stats(context: AdminContext, group: GroupId) -> pb.ShardFigures | None:
     leads = context.meta.leads(group)
-    if not leads and not _is_orphaned(context, group):
+    if not leads and not _is_leaderless(context, group):
         return None
     figures = pb.ShardFigures(group=group, leads=leads)
     try:
@@ -54,7 +55,7 @@ async def _read_shard_stats(context: AdminContext, group: GroupId) -> pb.ShardFi
     return figures
 
 
-def _is_orphaned(context: AdminContext, group: GroupId) -> bool:
+def _is_leaderless(context: AdminContext, group: GroupId) -> bool:
     """Returns whether this node has a replica of the group but knows no responsive leader."""
     if not context.host.serves(group):
         return False
@@ -69,7 +70,10 @@ def add_stats(
     *,
     buckets: int | None,
 ) -> None:
-    """Adds the totals, or else the last known values. `buckets` is None if the control group's replica is stale."""
+    """Adds the totals over all shards to `reply`, or the last known values if a shard's leader did not report.
+
+    `buckets` is the number of buckets, or None if the control group's replica is stale.
+    """
     reported = [figures for answer in answers for figures in _extract_shard_stats(answer)]
     reply.by_shard = True
     led = {figures.group: figures for figures in reported if figures.leads}
@@ -79,7 +83,7 @@ def add_stats(
     if buckets is not None:
         reply.usage.buckets = buckets
     if shards and not reply.unknown_shards:
-        _sum(reply.usage, reply.redundancy, led.values())
+        _fill_totals(reply.usage, reply.redundancy, led.values())
         if not reply.uncounted_shards:
             reply.redundancy.blocks_degraded = sum(answer.redundancy.blocks_degraded for answer in answers)
             reply.redundancy.blocks_at_risk = sum(answer.redundancy.blocks_at_risk for answer in answers)
@@ -116,24 +120,24 @@ def _add_last_known(
     best: dict[int, pb.ShardFigures] = {}
     for figures in reported:
         known = best.get(figures.group)
-        if known is None or _rank(figures) < _rank(known):
+        if known is None or _rank_by_reliability(figures) < _rank_by_reliability(known):
             best[figures.group] = figures
     if not shards or any(group not in best for group in shards):
         return
     last = reply.last_known
-    _sum(last.usage, last.redundancy, best.values())
+    _fill_totals(last.usage, last.redundancy, best.values())
     last.redundancy.blocks_degraded = sum(figures.blocks_short for figures in best.values())
     old = [figures for figures in best.values() if not figures.leads]
     if all(figures.HasField("age_seconds") for figures in old):
         last.age_seconds = max((figures.age_seconds for figures in old), default=0.0)
 
 
-def _rank(figures: pb.ShardFigures) -> tuple[bool, bool, float]:
+def _rank_by_reliability(figures: pb.ShardFigures) -> tuple[bool, bool, float]:
     """Returns a sort key that puts the most reliable report first."""
     return not figures.leads, not figures.HasField("age_seconds"), figures.age_seconds
 
 
-def _sum(usage: pb.Usage, redundancy: pb.Redundancy, shards: Iterable[pb.ShardFigures]) -> None:
+def _fill_totals(usage: pb.Usage, redundancy: pb.Redundancy, shards: Iterable[pb.ShardFigures]) -> None:
     parts = list(shards)
     usage.objects = sum(part.objects for part in parts)
     usage.bytes = sum(part.bytes for part in parts)

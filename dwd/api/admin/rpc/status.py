@@ -46,7 +46,10 @@ class StatusServicer(Servicer):
 
 
 async def node_status(context: AdminContext) -> pb.NodeStatusReply:
-    """Returns this node's status within the caller's timeout, omitting what a slow or full disk delays."""
+    """Returns this node's status.
+
+    Figures that a slow or full disk would delay are omitted, so the reply arrives within the caller's timeout.
+    """
     row, now_ms = context.meta.view.topology().node(context.node), context.clock.unix_ms()
     reply = pb.NodeStatusReply()
     if row is not None:
@@ -146,7 +149,7 @@ def add_answers(
 ) -> None:
     """Fills in nodes, devices, groups, figures and health from what the nodes answered."""
     _add_nodes(reply, topology, replies)
-    _add_absences(reply, topology)
+    _add_maintenance_and_failover(reply, topology)
     _add_devices(reply, topology, replies)
     _add_groups(reply, groups, replies.values())
     _add_quarantines(reply, replies)
@@ -175,7 +178,7 @@ def _add_nodes(reply: pb.ClusterStatusReply, topology: Topology, replies: dict[N
         reply.nodes.append(info)
 
 
-def _add_absences(reply: pb.ClusterStatusReply, topology: Topology) -> None:
+def _add_maintenance_and_failover(reply: pb.ClusterStatusReply, topology: Topology) -> None:
     infos = {row.node: info for row, info in zip(topology.nodes, reply.nodes, strict=True)}
     for node, absence in absences(topology, AbsenceKind.MAINTENANCE).items():
         if node in infos and absence.is_active(reply.now_unix_ms):
@@ -199,7 +202,7 @@ def _add_devices(reply: pb.ClusterStatusReply, topology: Topology, replies: dict
 
 
 def _add_groups(reply: pb.ClusterStatusReply, groups: Iterable[GroupId], answers: Iterable[pb.NodeStatusReply]) -> None:
-    """Adds each group as its highest-term leader reports it, or else its most up-to-date replica."""
+    """Adds each Raft group, using the report of its highest-term leader, or else of its most current replica."""
     best: dict[int, tuple[tuple[bool, int, int], pb.GroupInfo]] = {}
     for answer in answers:
         for view in answer.groups:

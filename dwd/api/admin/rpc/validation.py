@@ -42,11 +42,14 @@ BUILT_IN_FIELDS = (
     "dwd.objects.core.names:KEY",
     "dwd.regions.membership.core.config_changes:REGION_NAME",
 )
-"""The storage system's own `Feature.declared_fields`."""
+"""The import paths of the built-in validated fields. Features list theirs in `Feature.declared_fields`."""
 
 
 async def validation_servicer(context: AdminContext) -> ValidationServicer:
-    """Loads all modules that declare fields, because a field is known only once its module is imported."""
+    """Builds the Validation servicer.
+
+    It first loads all modules that declare fields, because a field is known only once its module is imported.
+    """
     for reference in (*BUILT_IN_FIELDS, *(path for feature in REGISTERED.values() for path in feature.declared_fields)):
         await lazy.load(reference)
     return ValidationServicer(context)

@@ -57,7 +57,7 @@ async def set_worker(context: AdminContext, request: pb.SetWorkerRequest) -> pb.
         )
     topology = context.meta.view.topology()
     chosen = [node_named(topology, request.node)] if request.node else topology.nodes
-    outcomes = await map_concurrent(chosen, lambda row: _set(context, row.node, request))
+    outcomes = await map_concurrent(chosen, lambda row: _set_worker_on_node(context, row.node, request))
     changed = sum(outcome for outcome in outcomes if isinstance(outcome, int))
     failed = [(row, error) for row, error in zip(chosen, outcomes, strict=True) if isinstance(error, DwError)]
     for _, error in failed:
@@ -73,13 +73,13 @@ async def set_worker(context: AdminContext, request: pb.SetWorkerRequest) -> pb.
     return pb.SetWorkerReply(changed=changed)
 
 
-async def _set(context: AdminContext, node: NodeId, request: pb.SetWorkerRequest) -> int | DwError:
+async def _set_worker_on_node(context: AdminContext, node: NodeId, request: pb.SetWorkerRequest) -> int | DwError:
     node_request = pb.SetWorkerRequest()
     node_request.CopyFrom(request)
     node_request.node = hex_id(node)
     try:
         if node == context.node:
-            _set_here(context, request)
+            _set_local_worker(context, request)
             return 1
         stub = admin_pb2_grpc.AdminStub(context.channels.to(node))
         return (await call(stub.SetWorker, node_request, seconds=PEER_SECONDS, mutation=True)).changed
@@ -87,7 +87,7 @@ async def _set(context: AdminContext, node: NodeId, request: pb.SetWorkerRequest
         return error
 
 
-def _set_here(context: AdminContext, request: pb.SetWorkerRequest) -> None:
+def _set_local_worker(context: AdminContext, request: pb.SetWorkerRequest) -> None:
     if request.HasField("pace"):
         context.workers.set_pace(request.name, request.pace)
     if request.HasField("paused"):

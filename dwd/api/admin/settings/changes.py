@@ -46,7 +46,10 @@ class Plan:
     reason: str = ""
     notes: tuple[str, ...] = ()
     pinned: bool = False
-    """Whether any concurrent change makes the plan fail, because it would mean something else on a later version."""
+    """Whether a concurrent change to any setting makes the plan fail.
+
+    This is for plans such as rollbacks, which would mean something else on a later version.
+    """
 
 
 Planner = Callable[[Snapshot], Plan]
@@ -108,7 +111,7 @@ async def make_plan(context: AdminContext, planner: Planner, *, expected: int | 
     """Plans a change without applying it. Raises Conflict settings.changed if the version is not `expected`."""
     snapshot = await read_snapshot(context)
     if expected is not None and expected != snapshot.version:
-        raise _changed(context, snapshot, snapshot.list_changes_after(expected))
+        raise _make_conflict_error(context, snapshot, snapshot.list_changes_after(expected))
     plan = planner(snapshot)
     return replace(plan, notes=plan.notes + await check_minio_switch(context, plan.proposal))
 
@@ -125,7 +128,7 @@ async def apply_plan(
     await await_version(context, table.VERSION)
     plan: Plan | None = None
 
-    async def attempt() -> tuple[Plan, int]:
+    async def plan_and_commit() -> tuple[Plan, int]:
         nonlocal plan
         if plan is not None:
             snapshot = await read_snapshot(context)
@@ -134,7 +137,7 @@ async def apply_plan(
                 for row in snapshot.list_changes_after(plan.version)
                 if plan.pinned or row.key in plan.proposal.edits
             ]:
-                raise _changed(context, snapshot, conflicts)
+                raise _make_conflict_error(context, snapshot, conflicts)
         plan = await make_plan(context, planner, expected=expected)
         return plan, await _commit(context, plan, by=by, reason=reason or plan.reason)
 
@@ -143,13 +146,13 @@ async def apply_plan(
         "the settings keep being changed concurrently; your change was not applied",
         hint="try again",
     )
-    return await retry_on_conflict("the settings", attempt, conflict="meta.settings_changed", busy=busy)
+    return await retry_on_conflict("the settings", plan_and_commit, conflict="meta.settings_changed", busy=busy)
 
 
 def plan_rollback(context: AdminContext, to: int | None, name: str, skip: Collection[str], snapshot: Snapshot) -> Plan:
-    """Plans a version that undoes what came after version `to`, or else the last change.
+    """Plans a new settings version that undoes every change after version `to`, or the last change if `to` is None.
 
-    With a name it does so for that setting alone, and never for those in `skip`. Raises NotFound
+    With `name`, only that setting is rolled back. Settings in `skip` are never rolled back. Raises NotFound
     settings.no_such_version or settings.no_history, and whatever `check_edits` raises.
     """
     changes = [
@@ -205,12 +208,15 @@ async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) ->
 
 
 def _touch_released_tiers(proposal: Proposal) -> Iterable[SetSetting]:
-    """Rewrites a tier's row when a storage class stops using it. That starts the grace period of its remote."""
+    """Returns commands that rewrite the row of each remote tier that a storage class stops using.
+
+    The row's new change time starts the grace period during which the tier's remote cannot be removed.
+    """
     left = filter(is_remote_tier, map(proposal.before.setting, proposal.edits))
     return [SetSetting(name=scheme, value=proposal.before.setting(scheme)) for scheme in left]
 
 
-def _changed(context: AdminContext, snapshot: Snapshot, changes: Collection[SettingChangeRow]) -> Conflict:
+def _make_conflict_error(context: AdminContext, snapshot: Snapshot, changes: Collection[SettingChangeRow]) -> Conflict:
     lines = [
         f"  version {row.version}, {format_time(stamp_ms(row.changed))}, {row.by}: "
         f"{format_setting_key(context, row.key)} "

@@ -14,7 +14,10 @@ AT_ONCE = 16
 
 
 async def check_minio_switch(context: AdminContext, proposal: Proposal) -> tuple[str, ...]:
-    """Returns notes for the operator. Raises InvalidArgument settings.contradiction if it would hide objects."""
+    """Checks a change of MinIO compatibility, and returns notes for the operator.
+
+    Raises InvalidArgument settings.contradiction if the change would hide objects whose keys start with a slash.
+    """
     buckets = [scope.bucket for name, scope in map(split_key, proposal.edits) if name == MINIO_COMPATIBLE.name]
     if not buckets:
         return ()

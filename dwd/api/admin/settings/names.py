@@ -21,7 +21,10 @@ _IN_THE_BUCKET = {
     DEFAULT_COMPRESSION: "set",
     DEFAULT_ENCRYPTION: "set",
 }
-"""Settings that a bucket stores in its own row because objects and shards depend on them, with their dwctl verbs."""
+"""Maps each setting that a bucket stores in its own row to the `dwctl bucket` command that changes it.
+
+These settings are in the row because objects and shards depend on them.
+"""
 
 
 def setting_named(context: AdminContext, name: str) -> AnySetting:
@@ -60,7 +63,9 @@ def scope_named(context: AdminContext, *, node: str = "", bucket: str = "", regi
 
 
 def require_scope(setting: AnySetting, scope: Scope) -> None:
-    """Raises InvalidArgument settings.scope where the setting has no values for that kind of scope."""
+    """Checks that the setting can be set in this kind of scope, such as per node. Raises InvalidArgument
+    settings.scope.
+    """
     level = scope.level
     if level in {Level.CLUSTER, setting.per}:
         return

@@ -29,6 +29,7 @@ class Snapshot:
         return self.changes[-1].version - 1 if self.changes else self.version
 
     def texts(self) -> dict[str, str]:
+        """Returns the stored text of each setting, by key."""
         return {key: row.value for key, row in self.rows.items()}
 
     def list_changes_after(self, version: int) -> tuple[SettingChangeRow, ...]:

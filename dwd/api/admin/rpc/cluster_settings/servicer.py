@@ -46,8 +46,10 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
         return await queries.list_versions(self._context, request)
 
     async def PlanSettings(self, request: pb.SettingsChangeRequest, context: Context) -> pb.SettingsChange:
-        return self._describe(
-            await make_plan(self._context, partial(self._plan, request), expected=_get_expected_version(request))
+        return self._describe_plan(
+            await make_plan(
+                self._context, partial(self._plan_request, request), expected=_get_expected_version(request)
+            )
         )
 
     async def ChangeSettings(self, request: pb.SettingsChangeRequest, context: Context) -> pb.SettingsChange:
@@ -55,7 +57,7 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
 
         def plan_and_authorize(snapshot: Snapshot) -> Plan:
             """Checks permissions after planning, because only the plan shows which settings a rollback changes."""
-            plan = self._plan(request, snapshot)
+            plan = self._plan_request(request, snapshot)
             require_admin_for(self._context, peer, "change", plan.proposal.edits)
             return plan
 
@@ -66,7 +68,7 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
             reason=request.reason,
             expected=_get_expected_version(request),
         )
-        reply = self._describe(plan)
+        reply = self._describe_plan(plan)
         keys = [effect.setting.key_in(effect.scope) for effect in plan.proposal.effects()]
         nodes = await check_on_nodes(self._context, keys, plan.proposal.after, version, catch_up=True)
         reply.version, reply.nodes = version, len(nodes)
@@ -76,7 +78,7 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
     async def TellSettingsInUse(self, request: pb.SettingsInUseRequest, context: Context) -> pb.SettingsInUse:
         return await report_local_values(self._context, request)
 
-    def _plan(self, request: pb.SettingsChangeRequest, snapshot: Snapshot) -> Plan:
+    def _plan_request(self, request: pb.SettingsChangeRequest, snapshot: Snapshot) -> Plan:
         if request.HasField("rollback") == bool(request.wishes):
             raise InvalidArgument(
                 "settings.request",
@@ -97,7 +99,7 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
         text = requested.value if requested.HasField("value") else None
         return parse_edit(setting, text, node=scope.node, bucket=scope.bucket, region=scope.region)
 
-    def _describe(self, plan: Plan) -> pb.SettingsChange:
+    def _describe_plan(self, plan: Plan) -> pb.SettingsChange:
         moves = (
             pb.SettingMove(
                 name=effect.setting.name,

@@ -18,11 +18,14 @@ from dwd.net.middleware.request import OF_OBJECTS, Effect, Request
 _NAME_A_BUCKET = frozenset({"Admin/CreateBucket", "Admin/DeleteBucket", "Admin/GetBucket", "Keys/SetBucketAtRest"})
 _WITH_FIELDS = frozenset({Effect.ADMIN, Effect.POLICY, Effect.INSPECT})
 _TARGETS = ("name", "id", "job", "kind", "user", "node")
-"""The first of these fields that a message has names the target of the audit event."""
+"""The message fields that can name an audit event's target. The first one that is set is used."""
 
 
 def effect_of(method: str) -> Effect:
-    """Returns the method's declared effect. Without one, the method is audited unless every role may call it."""
+    """Returns the method's effect: the category, such as read or admin, that decides how calls are audited.
+
+    A method that declares no effect is audited unless every role may call it.
+    """
     access = METHODS[PREFIX + method]
     if access.effect is not None:
         return access.effect

@@ -59,14 +59,14 @@ class GrpcInterceptor:
             if is_forwarded(context):
                 return await behaviour(message, context)
             run = calls.run_client_stream if takes_stream else calls.run_unary
-            request = await self._screen_request(method, context)
+            request = await self._build_and_check_request(method, context)
             return await run(self._middleware, request, message, lambda payload: behaviour(payload, context))
 
         async def handle_stream(message: Any, context: Any) -> AsyncGenerator[Any, None]:
             if is_forwarded(context):
                 source = behaviour(message, context)
             else:
-                request = await self._screen_request(method, context)
+                request = await self._build_and_check_request(method, context)
                 source = calls.run_server_stream(
                     self._middleware, request, message, lambda payload: behaviour(payload, context)
                 )
@@ -79,6 +79,11 @@ class GrpcInterceptor:
     async def refuse(
         self, method: str, context: Any, peer: Peer | None, error: DwError, message: Any = None
     ) -> DwError:
+        """Reports a rejected call to the middleware, and returns the error to send to the caller.
+
+        An error from the checks before authentication replaces `error`. Of a node's errors, only PermissionDenied is
+        reported.
+        """
         is_node = peer is not None and peer.kind is PeerKind.NODE
         if is_node and not isinstance(error, PermissionDenied):
             return error
@@ -87,14 +92,14 @@ class GrpcInterceptor:
             if not is_node:
                 await self._middleware.check_before_auth(request)
             if request.role and error.code == "access.role":
-                await _describe(request, message, context)
+                await _populate_denied_request(request, message, context)
         except DwError as screened:
             error = screened
         finally:  # also if the caller leaves meanwhile
             self._middleware.refuse(request, error)
         return error
 
-    async def _screen_request(self, method: str, context: Any) -> Request:
+    async def _build_and_check_request(self, method: str, context: Any) -> Request:
         peer = peer_of(context)
         request = self._build_request(method, context, peer)
         try:
@@ -133,8 +138,11 @@ class GrpcInterceptor:
         return None
 
 
-async def _describe(request: Request, message: Any, context: Any) -> None:
-    """Records the details of a denied call. The message of a stream or of a call with a token must be read first."""
+async def _populate_denied_request(request: Request, message: Any, context: Any) -> None:
+    """Copies the details of a denied call from its message into `request`.
+
+    For a stream or a call with a token, the message has not been read yet, so this function reads it.
+    """
     with suppress(TimeoutError, DecodeError, KeyError):
         if not isinstance(message, Message):
             async with asyncio.timeout(MESSAGE_SECONDS):
