@@ -1,4 +1,4 @@
-"""Where features extend the listeners. `dwd.api.admin.points` has the same for the admin API."""
+"""The extension points of the listeners. Those of the admin API are in `dwd.api.admin.points`."""
 
 from __future__ import annotations
 
@@ -17,11 +17,14 @@ if TYPE_CHECKING:
 
 CONSOLE_PAGES: ExtensionPoint[Sequence[Page]] = ExtensionPoint()
 REST_ENDPOINTS: ExtensionPoint[Callable[[AdminContext], Sequence[Endpoint]]] = ExtensionPoint()
-"""Operations that are not methods of a service."""
+"""Factories of REST endpoints that do not correspond to a method of an admin service."""
 LISTENERS: ExtensionPoint[Callable[[AdminContext], AbstractAsyncContextManager[None]]] = ExtensionPoint()
 """Further listeners for clients. Each opens before the S3 listener, and drains after it."""
 GUARDED_BUCKETS: ExtensionPoint[Callable[[ControlView, str], bool]] = ExtensionPoint()
-"""Predicates for buckets that need checks or auditing. Gateway workers ask the daemon about their requests."""
+"""Predicates that return whether requests to a bucket need checks or auditing.
+
+Gateway workers consult the daemon about requests to such a bucket.
+"""
 SESSION_LIMITS: ExtensionPoint[Callable[[AdminContext], float]] = ExtensionPoint()
 """Hooks that return an idle timeout for sessions, in seconds."""
 

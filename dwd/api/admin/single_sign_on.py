@@ -156,6 +156,7 @@ def list_missing_claims(claims: Claims, rules: tuple[str, ...]) -> list[str]:
 
 
 def _role_of(claims: Claims, rules: tuple[str, ...]) -> TokenRole:
+    """Returns the most privileged role whose rule matches the claims. Raises PermissionDenied if none matches."""
     matched = {role for role, claim, pattern in map(_split_rule, rules) if matches_claims(claims, {claim: [pattern]})}
     if best := next((role for role in RANKED_ROLES if role in matched), None):
         return ROLES[best]

@@ -17,8 +17,10 @@ VERSION_LOOK_SECONDS = 0.1
 
 
 async def propose(context: AdminContext, command: ControlCommand, *, deadline: float) -> Receipt:
-    """Waits for the version that the command needs if all nodes support it, then proposes. Raises the command's
-    errors, and Conflict meta.version_needed if a node runs an older daemon.
+    """Proposes a command to the control group.
+
+    If all nodes support the version that the command needs, it first waits for that version to become active. Raises
+    the command's errors, and Conflict meta.version_needed if a node runs an older daemon.
     """
     await await_version(context, SINCE.get(type(command), OLDEST))
     return await context.meta.control(command, deadline=deadline)

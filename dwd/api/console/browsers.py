@@ -76,7 +76,7 @@ def cookie_name(options: ConsoleOptions, *, secure: bool) -> str:
 
 
 def cookies(headers: Mapping[str, str], name: str) -> list[str]:
-    """Returns the values of a cookie. There are several where another port of the host has set one too."""
+    """Returns all values sent for a cookie name. A server on another port of the host may have set the same name."""
     pairs = (pair.strip().partition("=") for pair in headers.get("cookie", "").split(";"))
     return [value for key, _, value in pairs if key == name][:COOKIES_MAX]
 

@@ -18,7 +18,10 @@ from dwd.net.middleware.chain import Middleware
 
 @frozen
 class ConsoleContext:
-    """`ensure_fresh` raises Unavailable while this node's replica of the control group is stale."""
+    """The node's components that the console uses.
+
+    `ensure_fresh` raises Unavailable while this node's replica of the control group is stale.
+    """
 
     options: ConsoleOptions
     clock: Clock
@@ -29,7 +32,10 @@ class ConsoleContext:
     ensure_fresh: Callable[[], Awaitable[None]]
     middleware: Middleware = field(default_factory=Middleware)
     logoff_seconds: Callable[[], float] = lambda: math.inf
-    """Returns the idle timeout that a compliance framework requires. It applies if it is shorter than the option."""
+    """Returns the idle timeout that a compliance framework requires.
+
+    Sessions use the shorter of this timeout and `options.idle_seconds`.
+    """
     sign_on: SingleSignOn | None = None
     token_listener: Callable[[], tuple[str, str] | None] = lambda: None
     """Returns the address at which dwctl can use a token, and the cluster's CA certificates."""

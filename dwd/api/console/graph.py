@@ -15,7 +15,7 @@ Unit = Literal["", "/s", "B", "B/s", "s", "%"]
 
 @frozen
 class Line:
-    """One value for each time of its graph. None is a gap, and is drawn as one."""
+    """One line of a graph, with a value for each of the graph's timestamps. None is drawn as a gap."""
 
     label: str
     values: Sequence[float | None]

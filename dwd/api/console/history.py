@@ -26,7 +26,7 @@ class Recorded:
     unreachable: list[str]
 
     def series(self, query: int) -> dict[str, list[float | None]]:
-        """Returns the series of one query, by the values of their labels."""
+        """Returns the series of the query at index `query`. Each key is a series' label values, joined by spaces."""
         by_label = {}
         for series in self.results[query].series:
             points = {point.unix_ms: point.value for point in series.points}
@@ -36,7 +36,7 @@ class Recorded:
         return by_label
 
     def values(self, query: int) -> list[float | None]:
-        """Returns the only series of a query that groups by nothing."""
+        """Returns the single series of the query at index `query`, which must not group by any label."""
         return self.series(query).get("") or [None] * len(self.unix_ms)
 
 
@@ -51,7 +51,7 @@ def chosen_span(view: View) -> str:
 async def query_history(
     view: View, queries: Iterable[Mapping[str, object]], seconds: int, step_seconds: int = 0
 ) -> Recorded:
-    """Queries all nodes' metrics for the last `seconds`, or with 0 their current values.
+    """Queries all nodes' metrics for the last `seconds`. If `seconds` is 0, it queries the current values.
 
     Each query has the fields of MetricQuery.
     """

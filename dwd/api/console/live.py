@@ -26,7 +26,11 @@ from dwd.meta.core.control.rows import Role
 from dwd.runtime.tasks import Tasks
 
 STREAMS_MAX = 32
-"""Each stream uses a connection of the admin listener, and one address may use half of those connections."""
+"""The most open streams.
+
+Each stream uses a connection of the admin listener, and one client address may use only half of the listener's
+connections.
+"""
 STREAMS_PER_SESSION_MAX = 8
 STREAMS_PER_PERSON_MAX = STREAMS_MAX // 2
 """Keeps a read-only user from taking all streams away from other operators."""
@@ -61,7 +65,7 @@ class _Feed:
 
 
 class Live:
-    """The streams of one node, and the parts that they show."""
+    """Manages one node's server-sent event streams, and re-renders the page parts that they show."""
 
     def __init__(self, render: Render, sessions: Sessions, clock: Clock) -> None:
         self._render = render
@@ -113,7 +117,7 @@ class Live:
         self._streams.append(stream)
         try:
             for page, part in parts:
-                feeds[part.name] = self._join(stream, page, part)
+                feeds[part.name] = self._subscribe(stream, page, part)
             yield b""
             sent: dict[str, str] = {}
             while not self._closed:
@@ -127,9 +131,9 @@ class Live:
                 yield b"".join(_encode_event(f"part-{name}", html) for name, html in changed.items()) + _encode_event(
                     "beat", ""
                 )
-                await _wait(stream.stirred, BEAT_SECONDS)
+                await _wait_for_event(stream.stirred, BEAT_SECONDS)
         finally:
-            self._leave(stream)
+            self._unsubscribe(stream)
 
     def _has_room(self, session: Session) -> bool:
         sessions = [stream.session for stream in self._streams if str(stream.session.peer) == str(session.peer)]
@@ -146,18 +150,18 @@ class Live:
         except Unauthenticated as error:
             return _encode_event("ended", error.message)
 
-    def _join(self, stream: _Stream, page: Page, part: Part) -> _Feed:
+    def _subscribe(self, stream: _Stream, page: Page, part: Part) -> _Feed:
         key = _make_feed_key(page, part, stream.view)
         if (feed := self._feeds.get(key)) is None:
             feed = self._kept.pop(key, None)
             if feed is None or self._clock.monotonic() - feed.at > BEAT_SECONDS:
                 feed = _Feed()
-            feed.task = self._tasks.spawn(self._keep_current(feed, page, part), name=part.name)
+            feed.task = self._tasks.spawn(self._run_render_loop(feed, page, part), name=part.name)
             self._feeds[key] = feed
         feed.streams.append(stream)
         return feed
 
-    def _leave(self, stream: _Stream) -> None:
+    def _unsubscribe(self, stream: _Stream) -> None:
         self._streams.remove(stream)
         for key, feed in list(self._feeds.items()):
             if stream in feed.streams:
@@ -166,11 +170,11 @@ class Live:
                 feed.task.cancel()
                 del self._feeds[key]
 
-    async def _keep_current(self, feed: _Feed, page: Page, part: Part) -> None:
+    async def _run_render_loop(self, feed: _Feed, page: Page, part: Part) -> None:
         while True:
             if feed.html is not None:
                 due_in = None if part.seconds is None else feed.at + part.seconds - self._clock.monotonic()
-                await _wait(feed.outdated, due_in)
+                await _wait_for_event(feed.outdated, due_in)
             feed.outdated.clear()
             self._publish(feed, await self._render(page, part, feed.streams[-1].view))
 
@@ -188,7 +192,7 @@ def _make_feed_key(page: Page, part: Part, view: View) -> _Key:
     return page.path, part.name, view.role, viewer, tuple(sorted(view.arguments.items())) if page.path else ()
 
 
-async def _wait(event: asyncio.Event, seconds: float | None) -> None:
+async def _wait_for_event(event: asyncio.Event, seconds: float | None) -> None:
     with suppress(TimeoutError):
         async with asyncio.timeout(seconds):
             await event.wait()

@@ -47,8 +47,8 @@ class OidcClient:
         query = self._build_parameters(through, verifier) | {
             "response_type": "code",
             "redirect_uri": redirect_uri,
-            "state": _derive(verifier, "state"),
-            "nonce": _derive(verifier, "nonce"),
+            "state": _hash_verifier(verifier, "state"),
+            "nonce": _hash_verifier(verifier, "nonce"),
         }
         return str(URL(await self._find_endpoint(through, "authorization_endpoint")).update_query(query))
 
@@ -56,7 +56,7 @@ class OidcClient:
         self, through: SignOnProvider, verifier: str, redirect_uri: str, answer: Mapping[str, str]
     ) -> oidc.Claims:
         """Exchanges an authorization code for verified claims. `answer` is the query of the provider's redirect."""
-        if not verifier or not _is_equal(answer.get("state"), _derive(verifier, "state")):
+        if not verifier or not _is_equal(answer.get("state"), _hash_verifier(verifier, "state")):
             raise _make_refusal("this sign-in was not started in this browser, or took too long")
         if answer.get("iss", through.provider.issuer) != through.provider.issuer:
             raise _make_refusal("the response comes from another provider")
@@ -64,7 +64,7 @@ class OidcClient:
             raise _make_refusal(f"the provider refused the sign-in: {_describe_error(through, answer)}")
         grant = {"grant_type": "authorization_code", "code": answer["code"], "redirect_uri": redirect_uri}
         claims = await self._verify_claims(through, await self._fetch_tokens(through, verifier, grant))
-        if not _is_equal(claims.get("nonce"), _derive(verifier, "nonce")):
+        if not _is_equal(claims.get("nonce"), _hash_verifier(verifier, "nonce")):
             raise _make_refusal("the ID token belongs to another sign-in")
         return claims
 
@@ -87,7 +87,7 @@ class OidcClient:
         return {
             "client_id": through.settings.client_id,
             "scope": " ".join(dict.fromkeys((*SCOPES, *through.settings.scopes))),
-            "code_challenge": _derive(verifier),
+            "code_challenge": _hash_verifier(verifier),
             "code_challenge_method": "S256",
             **({"max_age": "0"} if self._must_be_recent() else {}),
         }
@@ -125,7 +125,7 @@ class OidcClient:
 
         Claims only ever add rights, so a sign-in goes on without them if the provider fails.
         """
-        url = (await self._discover(through)).get("userinfo_endpoint")
+        url = (await self._fetch_discovery(through)).get("userinfo_endpoint")
         if not isinstance(url, str) or not isinstance(access_token, str):
             return claims
         try:
@@ -139,7 +139,7 @@ class OidcClient:
         merged = {name: value for name, value in {**user_info, **claims}.items() if name not in EMAIL_CLAIMS}
         return merged | {name: source[name] for name in EMAIL_CLAIMS if name in source} | {"nonce": claims.get("nonce")}
 
-    async def _discover(self, through: SignOnProvider) -> Mapping[str, Any]:
+    async def _fetch_discovery(self, through: SignOnProvider) -> Mapping[str, Any]:
         cached, now = self._discovered, self._clock.monotonic()
         if cached is None or cached[0] != through.provider or now - cached[1] > DISCOVERY_SECONDS:
             try:
@@ -149,14 +149,14 @@ class OidcClient:
         return cached[2]
 
     async def _find_endpoint(self, through: SignOnProvider, name: str) -> str:
-        if not isinstance(url := (await self._discover(through)).get(name), str) or not is_secure(url):
+        if not isinstance(url := (await self._fetch_discovery(through)).get(name), str) or not is_secure(url):
             raise _make_provider_error(through, f"it has no {name} with HTTPS")
         return url
 
     async def _post(self, through: SignOnProvider, url: str, form: Mapping[str, str]) -> tuple[int, Mapping[str, Any]]:
         authorization = ""
         if secret := through.client_secret:
-            methods = (await self._discover(through)).get("token_endpoint_auth_methods_supported")
+            methods = (await self._fetch_discovery(through)).get("token_endpoint_auth_methods_supported")
             if isinstance(methods, list) and "client_secret_post" in methods:
                 form = {**form, "client_secret": secret}
             else:
@@ -170,7 +170,7 @@ class OidcClient:
             raise _make_provider_error(through, str(error.fields["why"])) from None
 
 
-def _derive(verifier: str, label: str = "") -> str:
+def _hash_verifier(verifier: str, label: str = "") -> str:
     """Hashes the verifier into a state or nonce. Without a label, the result is the PKCE challenge."""
     digest = hashlib.sha256(f"{label}{verifier}".encode(errors="replace")).digest()
     return base64.urlsafe_b64encode(digest).decode().rstrip("=")

@@ -54,7 +54,7 @@ class View:
     role: Role
     path: str
     arguments: Arguments
-    """The variables of the path, and those of the query that the page names."""
+    """The URL's path variables, and the query parameters that the page declares in `Page.query`."""
 
     async def look(self, method: str, /, **fields: object) -> Any:
         """Calls a read-only method such as "Jobs/ListJobs". The reply is shared for a second, so do not modify it."""
@@ -86,7 +86,10 @@ class Part:
     load: Callable[[View], Awaitable[Values]]
     seconds: float | None = 5.0
     personal: bool = False
-    """Renders it separately for each viewer, because access to objects is authorized and audited per user."""
+    """Whether the part is rendered separately for each viewer.
+
+    Parts that access objects need this, because such access is authorized and audited per user.
+    """
 
 
 @frozen
@@ -133,7 +136,10 @@ Action = Callable[[View, Arguments], Awaitable[Done]]
 
 @frozen
 class Page:
-    """One page. The macro `page` of its template lays it out, and puts each part where it writes `parts.NAME`."""
+    """Declares one console page.
+
+    The `page` macro of its template lays the page out, and inserts each part with `parts.NAME`.
+    """
 
     path: str
     """The URL path, such as "/ui/jobs/{job}"."""

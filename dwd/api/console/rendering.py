@@ -72,13 +72,16 @@ class Renderer:
 
 
 def folders(name: str) -> list[Path]:
-    """Returns the console's folder of this name, and the one beside each module that adds pages."""
+    """Returns the directories called `name`, such as "static", of the console and of each feature that adds pages."""
     specs = (find_spec(extension.reference.partition(":")[0]) for extension in CONSOLE_PAGES.registered)
     return [HERE / name, *(Path(spec.origin).with_name(name) for spec in specs if spec and spec.origin)]
 
 
 def _escape_invisible(value: object) -> object:
-    """Escapes invisible characters. A value that a form sends back must stay exact, so it takes the filter `e`."""
+    """Escapes invisible characters in a value that a template prints.
+
+    A value that a form sends back must stay exact, so its template applies the filter `e`, which skips this step.
+    """
     return escape_lines(value) if isinstance(value, str) and not isinstance(value, Markup) else value
 
 

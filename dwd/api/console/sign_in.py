@@ -47,7 +47,7 @@ class SignIn:
         if form["code"]:
             peer = self._context.links.redeem(form["code"])
             return peer, peer.name
-        self._count(self._attempts, address)
+        self._enforce_rate_limit(self._attempts, address)
         secret, user = form["key"].strip(), form["user"].strip().encode()
         row, _ = await self._context.tokens.find(id_of(secret) or "", fresh=False)
         try:
@@ -77,7 +77,7 @@ class SignIn:
         return bearer_of(row), row.name
 
     async def begin_device(self, provider: str, address: str) -> dict[str, Any]:
-        """Returns what dwctl shows to the person, and the `handle` with which it polls."""
+        """Starts the OIDC device flow. Returns the code and URL for dwctl to show, and a `handle` for polling."""
         selected, verifier = self._require_sign_on(address).provider(provider), secrets.token_urlsafe(VERIFIER_BYTES)
         answer = await self._client.begin_device(selected, verifier)
         shown = ("user_code", "verification_uri", "verification_uri_complete", "interval", "expires_in")
@@ -96,10 +96,10 @@ class SignIn:
         if self._context.sign_on is None:
             raise NotFound("sign_on.no_provider", "single sign-on is not enabled")
         if address:
-            self._count(self._calls, address)
+            self._enforce_rate_limit(self._calls, address)
         return self._context.sign_on
 
-    def _count(self, rates: Rates, address: str) -> None:
+    def _enforce_rate_limit(self, rates: Rates, address: str) -> None:
         if wait := math.ceil(rates.take(address, self._clock.monotonic())):
             hint = f"wait {counted(wait, 'second')}, or use a link from `dwctl console`"
             raise Busy("console.attempts", "too many sign-in attempts", hint=hint, retry_after_seconds=wait)

@@ -52,13 +52,15 @@ class SignInRoutes:
         reads = head.method in {"GET", "HEAD"}
         if path == SIGN_IN and reads:
             return html_reply(
-                await self._frame.render_sign_in(_restrict_url(head.query.get("next", "")), self._sign_in.providers())
+                await self._frame.render_sign_in(
+                    _sanitize_redirect(head.query.get("next", "")), self._sign_in.providers()
+                )
             )
         if path == SIGN_IN:
             form = await read_form(incoming)
             authenticate = partial(self._sign_in.identify, form, address)
-            return await self._begin(
-                incoming, authenticate, _restrict_url(form["next"]), before, id_of(form["key"].strip()) or ""
+            return await self._start_session(
+                incoming, authenticate, _sanitize_redirect(form["next"]), before, id_of(form["key"].strip()) or ""
             )
         if path.startswith(OIDC) and head.method == "GET":
             return await self._serve_code_flow(incoming, path, before)
@@ -74,12 +76,12 @@ class SignInRoutes:
             sent = browsers.cookies(head.headers, name)
             cookie = sent[0] if len(sent) == 1 else ""
             authenticate = partial(self._sign_in.finish_code_flow, provider, redirect_uri, cookie, head.query, address)
-            return await self._begin(incoming, authenticate, _restrict_url(destination_of(cookie)), before)
-        go_to = _restrict_url(head.query.get("next", ""))
+            return await self._start_session(incoming, authenticate, _sanitize_redirect(destination_of(cookie)), before)
+        go_to = _sanitize_redirect(head.query.get("next", ""))
         try:
             url, cookie = await self._sign_in.begin_code_flow(provider, redirect_uri, go_to, address)
         except DwError as error:
-            return await self._refuse(incoming, go_to, error)
+            return await self._render_refusal(incoming, go_to, error)
         cookie_header = browsers.set_cookie(name, cookie, secure=incoming.secure, seconds=AWAY_SECONDS)
         return Reply(status=303, headers={"Location": url, **cookie_header})
 
@@ -100,15 +102,15 @@ class SignInRoutes:
             return json_reply({"waiting": claims})
         request = incoming.request.create_sibling("SignIn", Effect.SIGN_IN)
 
-        async def work() -> Reply:
+        async def issue_token() -> Reply:
             await self._context.middleware.check_before_auth(request)
             row, secret = await self._sign_in.issue_token(provider, claims)
-            await self._admit(request, bearer_of(row))
+            await self._admit_caller(request, bearer_of(row))
             return json_reply({"token": secret, "name": row.name, "grpc": listener[0], "authority": listener[1]})
 
-        return await run_request(self._context.middleware, request, work())
+        return await run_request(self._context.middleware, request, issue_token())
 
-    async def _begin(
+    async def _start_session(
         self,
         incoming: MountRequest,
         who: Callable[[], Awaitable[tuple[Peer, str]]],
@@ -119,32 +121,32 @@ class SignInRoutes:
         request = incoming.request.create_sibling("SignIn", Effect.SIGN_IN)
         request.credential = credential
 
-        async def work() -> Reply:
+        async def open_session() -> Reply:
             await self._context.middleware.check_before_auth(request)
             peer, name = await who()
-            await self._admit(request, peer)
+            await self._admit_caller(request, peer)
             cookie = browsers.session_cookie(self._context.options, self._sessions.begin(peer, name), incoming.secure)
             return Reply(status=303, headers={"Location": go_to, **cookie})
 
         try:
-            reply = await run_request(self._context.middleware, request, work())
+            reply = await run_request(self._context.middleware, request, open_session())
         except DwError as error:
             self._refusals.note(error, caller=request.address, request=request.id)
-            return await self._refuse(incoming, go_to, error)
+            return await self._render_refusal(incoming, go_to, error)
         if before is not None:
             self._end(before, "this browser signed in again")
         return reply
 
-    async def _admit(self, request: Request, peer: Peer) -> None:
+    async def _admit_caller(self, request: Request, peer: Peer) -> None:
         identify(request, peer, self._context.role_of(peer))
         await self._context.middleware.admit(request)
 
-    async def _refuse(self, incoming: MountRequest, go_to: str, error: DwError) -> Reply:
+    async def _render_refusal(self, incoming: MountRequest, go_to: str, error: DwError) -> Reply:
         return build_error_reply(
             incoming, error, await self._frame.render_sign_in(go_to, self._sign_in.providers(), error)
         )
 
 
-def _restrict_url(url: str) -> str:
+def _sanitize_redirect(url: str) -> str:
     """Returns where to go after signing in, which is never outside of the console."""
     return url if _OWN_ADDRESS.fullmatch(url) else ROOT

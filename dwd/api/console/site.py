@@ -1,7 +1,7 @@
 """Handles the console's HTTP requests.
 
 A request's Host, transport security, origin and session are checked in that order. Writes also need a CSRF token.
-Sign-in uses the local replica of the control group, so it works without a quorum. Single sign-on needs one.
+Sign-in uses the local replica of the control group, so it works without a quorum. Single sign-on does not.
 
 Invariant: without a session, only the static files and the sign-in pages are served.
 """
@@ -65,7 +65,7 @@ class Site:
         self.sessions = Sessions(
             context.clock, context.role_of, lambda: min(context.options.idle_seconds, context.logoff_seconds())
         )
-        self._sign_in = SignInRoutes(context, self._frame, self.sessions, self._end)
+        self._sign_in = SignInRoutes(context, self._frame, self.sessions, self._end_session)
         self.live = Live(self._frame.render_part, self.sessions, context.clock)
         targets: list[tuple[str, Page | TransferRoute]] = [
             (route.method, route) for page in pages for route in page.transfers
@@ -79,22 +79,25 @@ class Site:
         """Answers any request. Every answer carries the headers that protect the browser."""
         session = self._find_session(incoming)
         try:
-            self._admit(incoming)
+            self._check_transport(incoming)
             reply = await self._route(incoming, session)
         except Exception as error:  # noqa: BLE001 - whatever it is, this person gets a page that says so
-            reply = await self._refuse(incoming, session, sanitize_error(error))
+            reply = await self._render_error(incoming, session, sanitize_error(error))
         return replace(reply, headers={**browsers.HEADERS, **reply.headers})
 
     async def close(self) -> None:
         await self.live.close()
 
     def _find_session(self, incoming: MountRequest) -> Session | None:
-        """Returns the request's session. Two valid cookies mean that another port planted one, so both are ignored."""
+        """Returns the request's session, or None.
+
+        Two valid session cookies mean that a server on another port of the host planted one, so both are ignored.
+        """
         sent = browsers.cookies(incoming.head.headers, browsers.cookie_name(self._options, secure=incoming.secure))
         sessions = {session for session in map(self.sessions.find, sent) if session is not None}
         return sessions.pop() if len(sessions) == 1 else None
 
-    def _admit(self, incoming: MountRequest) -> None:
+    def _check_transport(self, incoming: MountRequest) -> None:
         try:
             self._require_safe_transport(incoming)
         except DwError as error:
@@ -119,20 +122,24 @@ class Site:
         if session is None:
             raise Unauthenticated("console.no_session", "you are not signed in", hint=SIGN_IN_AGAIN)
         incoming.record.caller = str(session.peer)
-        await self._check(incoming, session, reads=reads)
+        await self._authorize_visit(incoming, session, reads=reads)
         if path == LIVE and reads:
-            return await self._stream(incoming, session, head.query.get("page", ""))
+            return await self._serve_stream(incoming, session, head.query.get("page", ""))
         if path == SIGN_OUT and not reads:
-            self._end(session, SIGNED_OUT)
+            self._end_session(session, SIGNED_OUT)
             removal = browsers.session_cookie(self._options, "", incoming.secure)
             return Reply(status=204, headers={"HX-Redirect": SIGN_IN, **removal})
         self.sessions.touch(session)
-        target, view = self._find(incoming, session, "GET" if reads else head.method, path, head.query)
+        target, view = self._find_route(incoming, session, "GET" if reads else head.method, path, head.query)
         if isinstance(target, TransferRoute):
-            return await self._transfer(target, Transfer(view=view, headers=head.headers, body=incoming.body), session)
-        return await self._show(target, view, session) if reads else await self._run_action(target, view, incoming)
+            return await self._serve_transfer(
+                target, Transfer(view=view, headers=head.headers, body=incoming.body), session
+            )
+        return (
+            await self._serve_page(target, view, session) if reads else await self._run_action(target, view, incoming)
+        )
 
-    async def _check(self, incoming: MountRequest, session: Session, *, reads: bool) -> None:
+    async def _authorize_visit(self, incoming: MountRequest, session: Session, *, reads: bool) -> None:
         """Runs the page request through the middleware. The admin calls that it makes are checked separately."""
         identify(incoming.request, session.peer, self.sessions.role(session))
         action = {LIVE: "Stream", SIGN_OUT: "SignOut"}.get(incoming.head.raw_path.removesuffix("/"), VISIT)
@@ -140,7 +147,7 @@ class Site:
             action, Effect.SIGN_IN if action == "SignOut" and not reads else Effect.LOOK
         )
 
-        async def work() -> Reply:
+        async def check_request() -> Reply:
             if not reads:
                 browsers.require_token(incoming.head.headers.get(browsers.CSRF_HEADER, ""), session.csrf_token)
             if request.effect is Effect.LOOK:  # nobody is kept from signing out
@@ -148,9 +155,9 @@ class Site:
                 await self._middleware.admit(request)
             return Reply()
 
-        _ = await run_request(self._middleware, request, work())
+        _ = await run_request(self._middleware, request, check_request())
 
-    def _find(
+    def _find_route(
         self, incoming: MountRequest, session: Session, method: str, path: str, query: Mapping[str, str]
     ) -> tuple[Page | TransferRoute, View]:
         for route in self._routes:
@@ -169,20 +176,20 @@ class Site:
         headers = {"Content-Type": file.media_type, "Cache-Control": "max-age=31536000, immutable"}
         return Reply(headers=headers, body=file.content)
 
-    def _end(self, session: Session, why: str) -> None:
+    def _end_session(self, session: Session, why: str) -> None:
         self.sessions.end(session, why)
         self.live.wake_streams()
 
-    async def _show(self, page: Page, view: View, session: Session) -> Reply:
+    async def _serve_page(self, page: Page, view: View, session: Session) -> Reply:
         values = await load_with_timeout(page.load(view)) if page.load is not None else {}
         parts = _list_parts(page)
         rendered = await asyncio.gather(*(self.live.render_initial(owner, part, view) for owner, part in parts))
         by_name = {part.name: html for (_, part), html in zip(parts, rendered, strict=True)}
         return html_reply(await self._frame.page(page, view, session, values, by_name))
 
-    async def _stream(self, incoming: MountRequest, session: Session, address: str) -> Reply:
+    async def _serve_stream(self, incoming: MountRequest, session: Session, address: str) -> Reply:
         path, _, query = address.partition("?")
-        page, view = self._find(incoming, session, "GET", path, dict(reversed(parse_query(query))))
+        page, view = self._find_route(incoming, session, "GET", path, dict(reversed(parse_query(query))))
         if isinstance(page, TransferRoute):
             raise NotFound("console.no_page", "page not found", hint="choose a page from the menu")
         events = self.live.events(session, view, _list_parts(page))
@@ -201,7 +208,7 @@ class Site:
         secret = {"secret": done.secret} if done.secret else {}
         return json_reply({"message": done.message, "go_to": done.go_to, **secret})
 
-    async def _transfer(self, route: TransferRoute, transfer: Transfer, session: Session) -> Reply:
+    async def _serve_transfer(self, route: TransferRoute, transfer: Transfer, session: Session) -> Reply:
         reply = await route.handle(transfer)
         if reply.stream is not None:
             stream = self._stream_while_allowed(reply.stream, session)
@@ -226,7 +233,7 @@ class Site:
         self._api.forget()
         self.live.refresh()
 
-    async def _refuse(self, incoming: MountRequest, session: Session | None, error: DwError) -> Reply:
+    async def _render_error(self, incoming: MountRequest, session: Session | None, error: DwError) -> Reply:
         """Returns the error as JSON for scripts, and as a page or a sign-in redirect for navigation."""
         head = incoming.head
         if head.method not in {"GET", "HEAD"} or head.raw_path == LIVE:

@@ -1,7 +1,7 @@
-"""Roles, and the rights that a service gives for each of its methods. docs/rights.md lists them all.
+"""Defines which roles may call each method of a service. docs/rights.md lists all methods.
 
-Services that only nodes call are recognized by their package. A test fails for any method that is in neither group.
-Only admins let nodes join, because whoever runs a node holds the cluster's keys.
+Services that only nodes call are recognized by their package. A test fails for any method that neither declares its
+access nor belongs to such a service. Only admins let nodes join, because whoever runs a node holds the cluster's keys.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ from dwd.runtime.pacing import PACE_DEFAULT
 
 T = TypeVar("T")
 Condition = Callable[[Any], bool]
-"""Takes the node's context, and returns from memory whether something is in use."""
+"""A predicate on the node's context that says whether something is in use. It reads only state in memory."""
 
 
 def always(_context: object) -> bool:
@@ -43,7 +43,7 @@ class Service:
     access: Mapping[str, Access]
     """Who may call each method. Nobody may call a method that is not listed."""
     builds: Mapping[str, str] = field(default_factory=dict)
-    """Lighter servicers for single methods. A call of such a method does not load `build`."""
+    """Maps single methods to factories of lighter servicers, so that calling them does not load `build`."""
 
 
 @frozen(kw_only=False)
@@ -61,7 +61,7 @@ class JobSpec:
     starts: Mapping[str, str] = field(default_factory=dict)
     """Maps arguments to the kind of follow-up job that they start. The caller needs permission for that kind too."""
     check_start: str = ""
-    """Names an async function of the context and the role, which raises to refuse a start."""
+    """Names an async function that takes the context and the caller's role, and raises to refuse starting the job."""
     check_change: str = ""
     """Like `check_start`, for pausing, resuming and canceling. It also receives the job's row."""
 
@@ -95,7 +95,7 @@ class Extension:
 
 
 class ExtensionPoint(Generic[T]):
-    """A list of T that features add to, such as console pages or alert rules. It has the order of the features."""
+    """A list that features add to, such as console pages or alert rules. Entries follow the order of the features."""
 
     def __init__(self) -> None:
         self.registered: list[Extension] = []
@@ -105,7 +105,7 @@ class ExtensionPoint(Generic[T]):
         return Extension(self, reference, when)
 
     async def in_use(self, context: object) -> list[T]:
-        """Loads the contributions whose condition holds. Raises Unavailable."""
+        """Imports and returns the registered extensions whose `when` condition holds. Raises Unavailable."""
         return [await lazy.load(extension.reference) for extension in self.registered if extension.when(context)]
 
     def all(self) -> list[T]:
@@ -127,9 +127,10 @@ class Feature:
     admin_only: tuple[str, ...] = ()
     """Name prefixes of the settings and workers that only admins may change or pause."""
     audited_fields: str = ""
-    """Text fields of its requests, separated by spaces, that the audit log may hold besides the common ones.
+    """The text fields of this feature's requests that the audit log may record, separated by spaces.
 
-    A name applies to all services, so it must be one that holds no secret anywhere.
+    They add to the common audited fields. A field name applies to all services, so it must not hold a secret in any
+    service.
     """
     audited_arguments: str = ""
     """Like `audited_fields`, for the arguments of its jobs."""

@@ -18,7 +18,7 @@ from dwd.runtime import lazy
 REGISTERED: dict[str, Feature] = {}
 SERVICES: dict[str, Service] = {}
 METHODS: dict[str, Access] = {}
-"""The keys are the paths that gRPC uses."""
+"""Who may call each method, by the method's gRPC path."""
 BUILDS: dict[str, str] = {}
 """The factory of each servicer, by its service, or by a method such as "Admin/NodeStatus"."""
 AUDITED_FIELDS: set[str] = set()

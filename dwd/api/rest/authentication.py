@@ -128,7 +128,7 @@ def _require_enabled(row: ApiTokenRow, user: UserRow | None, now_ms: int) -> Non
 
 
 def bearer_of(row: ApiTokenRow) -> Peer:
-    """Returns the caller that the admin API sees behind a token."""
+    """Returns the identity that the admin API uses for the bearer of this token."""
     person = row.created_by if row.created_by.startswith(SINGLE_SIGN_ON) else ""
     return Peer(kind=PeerKind.BEARER, name=row.token, node_id=None, expires_unix_ms=row.expires_unix_ms, person=person)
 

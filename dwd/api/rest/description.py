@@ -39,10 +39,10 @@ def build_openapi_endpoint(endpoints: Iterable[Endpoint], version: str, tags: Ma
     operations = [*(endpoint.operation for endpoint in endpoints), OPERATION]
 
     @cache
-    def document() -> bytes:
+    def encode_document() -> bytes:
         return encode(describe(operations, version, tags))
 
-    async def answer(_exchange: Exchange) -> Reply:
-        return Reply(headers={"Content-Type": JSON}, body=document())
+    async def serve_document(_exchange: Exchange) -> Reply:
+        return Reply(headers={"Content-Type": JSON}, body=encode_document())
 
-    return Endpoint(operation=OPERATION, handle=answer)
+    return Endpoint(operation=OPERATION, handle=serve_document)

@@ -106,7 +106,10 @@ class Exchange:
         return self.context.middleware.wrap_request(self.request.create_subrequest(effect, self.head.bucket, key))
 
     def require(self, need: Need, bucket: str, start: str = "") -> None:
-        """Raises PermissionDenied unless the caller's token allows it, see `dwd.objects.access.token_scopes`."""
+        """Checks that the caller's token grants the access `need` to the key or prefix `start` in the bucket.
+
+        Raises PermissionDenied. See `dwd.objects.access.token_scopes`.
+        """
         require(self.bearer.role, self.bearer.scopes, need, bucket, start)
 
     def require_bucket_scope(self, need: Need, bucket: str) -> None:
@@ -125,7 +128,10 @@ class Exchange:
             )
 
     async def document(self, model: type[BodyT], bytes_max: int) -> BodyT:
-        """Reads and validates the JSON body. Raises InvalidArgument rest.bad_body, and as `json_object` does."""
+        """Reads the JSON body and validates it against `model`.
+
+        Raises InvalidArgument rest.bad_body, and the errors of `json_object`.
+        """
         return model.parse(await self.json_object(bytes_max))
 
     async def json_object(self, bytes_max: int) -> dict[str, Json]:
@@ -199,9 +205,9 @@ def json_reply(document: Mapping[str, object], *, status: int = 200, headers: Ma
 
 
 def content_sha256(text: str | None) -> str:
-    """Returns the SHA-256 in hex from `Content-Digest: sha-256=:BASE64:` (RFC 9530), or nothing without that header.
+    """Returns the SHA-256 in hex from `Content-Digest: sha-256=:BASE64:` (RFC 9530), or "" without that header.
 
-    Raises InvalidArgument rest.invalid_digest for a header without a SHA-256, because nobody would check it.
+    Raises InvalidArgument rest.invalid_digest for a header without a SHA-256, because its digest would go unchecked.
     """
     if text is None:
         return ""

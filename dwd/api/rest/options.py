@@ -52,11 +52,14 @@ class RestOptions:
     """How long a client may stall while sending or receiving a body before the request is aborted."""
 
     def transfer_seconds(self, size: int) -> float:
-        """Returns how long the cluster may work on so many bytes. Waits for the client do not count."""
+        """Returns the timeout of an operation that transfers `size` bytes. Waiting for the client does not count."""
         return self.operation_seconds + size / self.transfer_bytes_per_second_min
 
     def find_client(self, peer: Sender, headers: Mapping[str, str]) -> Sender:
-        """Returns the client as policies see it. A proxy that may only pass TLS through cannot vouch for headers."""
+        """Returns the client as access policies see it, using the forwarding headers of trusted proxies.
+
+        The headers are ignored if the proxy may only be passing TLS through, because it then cannot vouch for them.
+        """
         if self.tls_proxy:
             peer = replace(peer, proxy_tls=True)
         elif peer.tls_version:

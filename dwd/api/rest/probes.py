@@ -71,7 +71,7 @@ def region_probes(
     HAProxy's agent check reads only the first line of an answer. So the weight is also the reason phrase.
     """
 
-    async def takes_clients(_exchange: Exchange) -> Reply:
+    async def serve_region_probe(_exchange: Exchange) -> Reply:
         percent, current = await weight(), federation()
         elsewhere = (
             "" if current is None else current.why_closed() or why_cut_off(current) or _explain_redirect(current)
@@ -79,7 +79,7 @@ def region_probes(
         region = CheckResult(name="region", reason=elsewhere or ("" if percent else _UPGRADED))
         return _build_reply(HealthReport(results=(*health.check_readiness().results, region)))
 
-    async def weigh(_exchange: Exchange) -> Reply:
+    async def serve_weight(_exchange: Exchange) -> Reply:
         percent = await weight()
         return replace(json_reply({"percent": percent}), reason=f"{percent}%")
 
@@ -93,9 +93,10 @@ def region_probes(
     )
     return (
         Endpoint(
-            operation=_declare_probe("region", "Check whether this region should receive clients"), handle=takes_clients
+            operation=_declare_probe("region", "Check whether this region should receive clients"),
+            handle=serve_region_probe,
         ),
-        Endpoint(operation=weighing, handle=weigh),
+        Endpoint(operation=weighing, handle=serve_weight),
     )
 
 
@@ -124,10 +125,10 @@ def _declare_probe(name: str, summary: str) -> Operation:
 
 
 def _make_handler(check: Callable[[], HealthReport]) -> Handler:
-    async def answer(_exchange: Exchange) -> Reply:
+    async def serve_probe(_exchange: Exchange) -> Reply:
         return _build_reply(check())
 
-    return answer
+    return serve_probe
 
 
 def _build_reply(report: HealthReport) -> Reply:

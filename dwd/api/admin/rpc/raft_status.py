@@ -113,6 +113,7 @@ def _select_groups(
 async def _ask(
     context: AdminContext, groups: Collection[GroupId], nodes: Collection[NodeId]
 ) -> dict[NodeId, pb.RaftStatusReply]:
+    """Fetches from each of `nodes` the status of its own replicas of `groups`."""
     request = pb.RaftStatusRequest(groups=groups, local=True)
     own = get_local_raft_status(context, groups) if context.node in nodes else pb.RaftStatusReply()
     return await ask_nodes(context, lambda to: consensus_pb2_grpc.ConsensusStub(to).RaftStatus, request, own, nodes)

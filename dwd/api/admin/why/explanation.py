@@ -26,6 +26,6 @@ class Explanation:
     standing: str
     reasons: tuple[Reason, ...] = ()
     subjects: tuple[str, ...] = ()
-    """The event subjects that are relevant to this status."""
+    """The tags, each naming a resource such as a node or bucket, under which relevant events are filed."""
     events: tuple[EventRow, ...] = ()
     """The latest events about those subjects, oldest first."""

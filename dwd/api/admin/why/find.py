@@ -29,7 +29,7 @@ from dwd.net.middleware.request import Effect
 
 NAMED_MAX = 8
 GROUPS_MAX = 8
-"""The most groups listed, leaderless ones first. One dead node may be a member of thousands."""
+"""The most Raft groups listed, leaderless groups first. One dead node may be a member of thousands of groups."""
 JOB_SECONDS = 4.0
 EVENTS_MAX = 5
 SUBJECTS_MAX = 8
@@ -143,7 +143,7 @@ async def _find_device(context: AdminContext, snapshot: ClusterSnapshot, name: s
     return device.explain(snapshot, matches[0], job.list_affecting_jobs(context, prefixes, arguments={"device"}))
 
 
-async def _bucket(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
+async def _find_bucket(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
     row = context.meta.view.bucket(name)
     if row is None:
         return None
@@ -172,13 +172,13 @@ _FINDERS: Mapping[str, Finder] = {
     "shard": _find_group,
     "group": _find_group,
     "device": _find_device,
-    "bucket": _bucket,
+    "bucket": _find_bucket,
     "block": _find_block,
     "object": _find_object,
 }
-"""The finder for each KIND in KIND/NAME. A bare name is tried with each, in this order."""
+"""The finder for each KIND in KIND/NAME. A name without a kind is tried with each finder, in this order."""
 _REMEMBERED = {"job": "job", "node": "node", "shard": "group", "group": "group", "device": "device", "bucket": "bucket"}
-"""The event subject prefix for each kind of resource that the history still knows after its removal."""
+"""Maps a kind of resource to the prefix of its events' subjects, so that a removed resource can still be found."""
 
 
 def _explain_bucket(

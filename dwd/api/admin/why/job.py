@@ -26,7 +26,10 @@ def explain(context: AdminContext, snapshot: ClusterSnapshot, wanted: str, row: 
 def list_affecting_jobs(
     context: AdminContext, names: set[str], *, arguments: set[str] | None = None
 ) -> tuple[Reason, ...]:
-    """Returns a reason for each live job with an argument value in `names`. `arguments` limits which are checked."""
+    """Describes what each unfinished job that affects one of the resources in `names` is waiting for.
+
+    A job matches if one of its argument values is in `names`. If given, `arguments` names the job arguments to compare.
+    """
     return tuple(
         reason_of(row)
         for row in context.jobs.live()
@@ -37,7 +40,7 @@ def list_affecting_jobs(
 
 
 def reason_of(row: JobRow) -> Reason:
-    """Describes what a live job is waiting for, for the explanation of a resource that it affects."""
+    """Describes what an unfinished job is waiting for. The result appears when an affected resource is explained."""
     name = job_name(row.job)
     running = row.blocker or f"step {step_title(row.step_name)}"
     what = "an operator to resume it" if row.state is JobState.PAUSED else running

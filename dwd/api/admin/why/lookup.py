@@ -63,12 +63,12 @@ def _attribute_to_blocks(reason: Reason, blocks: int) -> Reason:
 
 
 async def explain_block(context: AdminContext, snapshot: ClusterSnapshot, wanted: str) -> Explanation:
-    """Explains a block. It searches all shards, because a block id does not identify one. Raises NotFound."""
+    """Explains a block. It searches all shards, because a block id does not reveal its shard. Raises NotFound."""
     query, deadline = FindBlocks(blocks=(BlockId(bytes.fromhex(wanted)),)), context.deadline(SHARD_SECONDS)
     matches: list[block.BlockSnapshot] = []
     silent: list[GroupId] = []
 
-    async def ask(shard: GroupId) -> None:
+    async def search_shard(shard: GroupId) -> None:
         if matches:
             return
         try:
@@ -77,7 +77,7 @@ async def explain_block(context: AdminContext, snapshot: ClusterSnapshot, wanted
         except DwError:
             silent.append(shard)
 
-    await for_each_concurrent(context.meta.shards(), ask, at_once=ASKED_AT_ONCE)
+    await for_each_concurrent(context.meta.shards(), search_shard, at_once=ASKED_AT_ONCE)
     if matches:
         return block.explain(snapshot, matches[0])
     if not silent:

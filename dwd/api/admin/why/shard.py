@@ -72,7 +72,7 @@ def job_reasons(context: AdminContext, shards: Collection[int]) -> tuple[Reason,
 
 
 async def overview(context: AdminContext, shards: Collection[int]) -> tuple[Reason, ...]:
-    """Returns reasons for these shards' jobs, and for the hottest overloaded shards that have no job."""
+    """Describes the splits, merges and moves of these shards, and the most overloaded shards that have no such job."""
     view = context.meta.view
     busy = jobs_by_shard(view)
     without_job = [

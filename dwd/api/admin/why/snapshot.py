@@ -47,7 +47,10 @@ class DeviceSnapshot:
 
 @frozen
 class GroupSnapshot:
-    """`leader` is a node name, or empty if no leader is known. `members` holds (node name, state) pairs."""
+    """The current state of one Raft group.
+
+    `leader` is a node name, or empty if no leader is known. `members` holds (node name, state) pairs.
+    """
 
     group: int
     leader: str
@@ -73,7 +76,11 @@ class DeferredRepair:
 
 @frozen
 class ClusterSnapshot:
-    """`degraded` counts the blocks that are not fully redundant, and is None if unknown."""
+    """The current state of the cluster's nodes, devices and Raft groups.
+
+    `degraded` counts the blocks that are not fully redundant, and is None if unknown. `parked` lists failed repairs
+    that will be retried.
+    """
 
     name: str
     health: str

@@ -21,16 +21,16 @@ _METHODS = ("GET", "HEAD", "PUT", "POST", "DELETE")
 _NAME_CHARACTERS_MAX = 255
 
 
-def _write(rules: Sequence[CorsRule]) -> Work[bytes]:
+def _encode_rules(rules: Sequence[CorsRule]) -> Work[bytes]:
     yield
     return rules_document(rules)
 
 
-def _summarize(rule: CorsRule) -> Row:
+def _summarize_rule(rule: CorsRule) -> Row:
     return ", ".join(rule.origins), ", ".join(rule.methods), ", ".join(rule.headers) or "none"
 
 
-def _fill(rule: CorsRule) -> Rows:
+def _convert_to_rows(rule: CorsRule) -> Rows:
     return {
         "rule": [(rule.rule_id, format_count(rule.max_age_seconds))],
         "origins": [(origin,) for origin in rule.origins],
@@ -40,7 +40,7 @@ def _fill(rule: CorsRule) -> Rows:
     }
 
 
-def _build(rows: Rows, original: CorsRule | None) -> CorsRule:
+def _build_rule(rows: Rows, original: CorsRule | None) -> CorsRule:
     name, max_age = rows["rule"][0]
     methods = tuple(method for method, checked in zip(_METHODS, rows["methods"][0], strict=True) if checked)
     origins, headers, exposed = (
@@ -98,8 +98,8 @@ FORM: DocumentForm[CorsRule] = DocumentForm(
         ),
     ),
     read=read_rules,
-    write=_write,
-    summarize=_summarize,
-    fill=_fill,
-    build=_build,
+    write=_encode_rules,
+    summarize=_summarize_rule,
+    fill=_convert_to_rows,
+    build=_build_rule,
 )

@@ -1,4 +1,4 @@
-"""Declares a form that edits one entry of a bucket's document, and reads what the browser sends back."""
+"""Declares forms that edit one rule or tag of a bucket's configuration, and parses the posted fields."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SPARE_ROWS = 10
 Entry = TypeVar("Entry")
 Row = tuple[str, ...]
 Rows = Mapping[str, Sequence[Row]]
-"""The texts of a form, by the name of their fieldset."""
+"""The values of a form's fields, as a list of rows for each fieldset name."""
 
 
 @frozen
@@ -45,7 +45,11 @@ class Fieldset:
 
 @frozen
 class DocumentForm(Generic[Entry]):
-    """Converts between S3's XML, its entries, and the texts of a form."""
+    """A form that edits one entry, such as a CORS rule, of a bucket's configuration document.
+
+    `read` and `write` convert between S3's XML and entries. `fill` and `build` convert between an entry and the form's
+    rows.
+    """
 
     title: str
     noun: str

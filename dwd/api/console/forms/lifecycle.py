@@ -67,14 +67,14 @@ _FIELDSETS = (
 )
 
 
-def _write(rules: Sequence[Rule]) -> Work[bytes]:
+def _encode_rules(rules: Sequence[Rule]) -> Work[bytes]:
     """Encodes the rules as XML. S3's legacy prefix syntax is kept only if no rule needs a filter."""
     if any(not rule.old_form or rule.filter.tests_tags_or_size for rule in rules):
         rules = [replace(rule, old_form=False) for rule in rules]
     return lifecycle_document(Rules(rules=tuple(rules)))
 
 
-def _fill(rule: Rule) -> Rows:
+def _convert_to_rows(rule: Rule) -> Rows:
     scope = rule.filter
     return {
         "rule": [(rule.id, "enabled" if rule.enabled else "disabled")],
@@ -90,7 +90,7 @@ def _fill(rule: Rule) -> Rows:
     }
 
 
-def _build(rows: Rows, original: Rule | None) -> Rule:
+def _build_rule(rows: Rows, original: Rule | None) -> Rule:
     original = original or Rule(id="")
     (name, status), (prefix, larger, smaller), (expires,) = rows["rule"][0], rows["filter"][0], rows["expires"][0]
     (noncurrent_days, kept), (abort_days, sweeps) = rows["noncurrent"][0], rows["cleanup"][0]
@@ -145,7 +145,7 @@ def _format_when(when: When) -> str:
     return iso_date(when.unix_ms or 0).partition("T")[0] if when.days is None else str(when.days)
 
 
-def _summarize(rule: Rule) -> Row:
+def _summarize_rule(rule: Rule) -> Row:
     scope, actions = "\n".join(_describe_filter(rule.filter)), "\n".join(_describe_actions(rule))
     return rule.id if rule.enabled else f"{rule.id} (disabled)", scope or "all objects", actions or "none"
 
@@ -185,9 +185,9 @@ FORM: DocumentForm[Rule] = DocumentForm(
     columns=("Name", "Applies to", "Effect"),
     fieldsets=_FIELDSETS,
     read=read_lifecycle,
-    write=_write,
-    summarize=_summarize,
-    fill=_fill,
-    build=_build,
+    write=_encode_rules,
+    summarize=_summarize_rule,
+    fill=_convert_to_rows,
+    build=_build_rule,
     question="Lifecycle rules can permanently delete objects, including those that already exist. Continue?",
 )

@@ -9,11 +9,11 @@ from dwd.api.s3.core.tagging import BUCKET_TAGS_MAX, read_tags, tags_document, v
 from dwd.base.work import Work
 
 
-def _read(document: bytes) -> Work[Sequence[Row]]:
+def _decode_tags(document: bytes) -> Work[Sequence[Row]]:
     return list((yield from read_tags(document, BUCKET_TAGS_MAX)).items())
 
 
-def _write(tags: Sequence[Row]) -> Work[bytes]:
+def _encode_tags(tags: Sequence[Row]) -> Work[bytes]:
     yield
     return tags_document(validate_tags(((key, value) for key, value in tags), BUCKET_TAGS_MAX))
 
@@ -23,8 +23,8 @@ FORM: DocumentForm[Row] = DocumentForm(
     noun="tag",
     columns=("Key", "Value"),
     fieldsets=(Fieldset(name="tag", title="Tag", fields=(Field(label="Key"), Field(label="Value"))),),
-    read=_read,
-    write=_write,
+    read=_decode_tags,
+    write=_encode_tags,
     summarize=lambda tag: tag,
     fill=lambda tag: {"tag": [tag]},
     build=lambda rows, _original: rows["tag"][0],

@@ -16,7 +16,10 @@ FORMS: Mapping[str, DocumentForm[Any]] = {"lifecycle": lifecycle.FORM, "cors": c
 
 
 async def summarize_document(kind: str, document: str) -> Values:
-    """Returns the arguments of a card on the settings page. A document that cannot be read is shown as it is."""
+    """Returns the template values for the card that summarizes a document on a bucket's settings page.
+
+    A document that cannot be parsed is shown as raw text.
+    """
     form = FORMS[kind]
     try:
         rows, unreadable = list(enumerate(map(form.summarize, await _read_entries(kind, document)))), ""
@@ -32,7 +35,7 @@ async def remove_entry(view: View, posted: Arguments) -> Done:
     return await _store_entries(view, kind, entries, posted["seen"], "Removed")
 
 
-async def _show_form(view: View) -> Values:
+async def _load_form(view: View) -> Values:
     arguments, kind = view.arguments, view.arguments["kind"]
     if not arguments["entry"]:
         seen = hash_document(await _load_document(view, kind))
@@ -96,7 +99,7 @@ PAGES = (
         title="Settings of {bucket}",
         template="bucket_rule.html",
         query=("entry", "seen"),
-        load=_show_form,
+        load=_load_form,
         actions={"save": _save_entry},
         files=("pages.css", "rows.js"),
         has_large_forms=True,

@@ -1,4 +1,4 @@
-"""The settings of one bucket: versioning, Object Lock, encryption, quota, and the documents of S3."""
+"""The page of a bucket's settings: versioning, Object Lock, encryption, quota, policy, rules and tags."""
 
 from __future__ import annotations
 
@@ -30,14 +30,16 @@ def _confirm_saved(view: View, what: str) -> Done:
     return Done(message=f"Saved {what}.", go_to=url("buckets", view.arguments["bucket"], "settings"))
 
 
-async def _set(view: View, kind: str, text: str) -> None:
+async def _store_configuration(view: View, kind: str, text: str) -> None:
     await view.call(
         "BucketConfiguration/SetBucketConfiguration", bucket=view.arguments["bucket"], kind=kind, document=text
     )
 
 
 async def _set_versioning(view: View, form: Arguments) -> Done:
-    await _set(view, "versioning", document("VersioningConfiguration", element("Status", form["status"])).decode())
+    await _store_configuration(
+        view, "versioning", document("VersioningConfiguration", element("Status", form["status"])).decode()
+    )
     return _confirm_saved(view, "versioning")
 
 
@@ -46,7 +48,7 @@ async def _set_object_lock(view: View, form: Arguments) -> Done:
     if form["mode"]:
         retention = element("Mode", form["mode"].upper()) + element("Days", form.number("days"))
         parts.append(f"<Rule><DefaultRetention>{retention}</DefaultRetention></Rule>")
-    await _set(view, "object-lock", document("ObjectLockConfiguration", *parts).decode())
+    await _store_configuration(view, "object-lock", document("ObjectLockConfiguration", *parts).decode())
     return _confirm_saved(view, "Object Lock")
 
 
@@ -64,7 +66,7 @@ async def _set_quota(view: View, form: Arguments) -> Done:
 
 async def _set_document(view: View, form: Arguments) -> Done:
     """Stores the XML that the forms of release 1.2 post."""
-    await _set(view, form["name"], form["document"])
+    await _store_configuration(view, form["name"], form["document"])
     return _confirm_saved(view, f"the {form['name']} configuration")
 
 

@@ -24,7 +24,7 @@ from dwd.runtime.concurrency import map_concurrent
 KEYS_PER_PAGE = SELECTED_MAX
 
 
-async def _buckets(view: View) -> Values:
+async def _load_buckets(view: View) -> Values:
     query = {"after": view.arguments["after"] or _make_cursor_before(view.arguments["from"]), "limit": ROWS + 1}
     try:
         listing, counted = await view.look("Admin/ListBuckets", **query), True
@@ -49,7 +49,7 @@ async def _is_public(view: View, bucket: str) -> bool | None:
     return uses_acl and any(grant.grantee == group.value for grant in access.granted for group in PUBLIC)
 
 
-async def _create(view: View, form: Arguments) -> Done:
+async def _create_bucket(view: View, form: Arguments) -> Done:
     fields = {name: form[name].strip() for name in ("name", "owner", "profile", "encryption")}
     bucket = await view.call("Admin/CreateBucket", **fields)
     return Done(message=f"Created bucket {bucket.name}.", go_to=url("buckets", bucket.name, "settings"))
@@ -103,12 +103,12 @@ async def _create_folder(view: View, form: Arguments) -> Done:
         raise make_form_error("a folder's name cannot be blank, '.' or '..'", "enter a name such as reports")
     key = f"{_get_folder(view.arguments['prefix'])}{name}/"
 
-    async def requests() -> AsyncIterator[Fields]:
+    async def generate_requests() -> AsyncIterator[Fields]:
         place = {"bucket": view.arguments["bucket"], "key": key}
         yield {"head": {**place, "size": 0, "content_type": "application/x-directory", "only_if_absent": True}}
 
     try:
-        await view.send("Admin/PutObject", requests())
+        await view.send("Admin/PutObject", generate_requests())
     except Conflict as error:
         if error.code != "objects.precondition_failed":
             raise
@@ -128,14 +128,14 @@ async def _upload(transfer: Transfer) -> Reply:
             hint="select the option to replace existing objects",
         )
 
-    async def requests() -> AsyncIterator[Fields]:
+    async def generate_requests() -> AsyncIterator[Fields]:
         size = parse_number(transfer.headers.get("content-length", ""))
         kind = transfer.headers.get("content-type", "")
         yield {"head": {**place, "size": size, "content_type": kind, "only_if_absent": not arguments["replace"]}}
         while piece := await transfer.body.read():
             yield {"chunk": piece}
 
-    await view.send("Admin/PutObject", requests())
+    await view.send("Admin/PutObject", generate_requests())
     return Reply(status=204)
 
 
@@ -146,8 +146,8 @@ PAGES = (
         template="buckets.html",
         section=Section.DATA,
         query=("after", "from"),
-        parts=(Part(name="buckets", load=_buckets, seconds=None),),
-        actions={"create": _create},
+        parts=(Part(name="buckets", load=_load_buckets, seconds=None),),
+        actions={"create": _create_bucket},
         files=("pages.css",),
     ),
     Page(

@@ -39,7 +39,7 @@ async def _load_groups(view: View) -> Values:
     }
 
 
-async def _members(view: View) -> Values:
+async def _load_members(view: View) -> Values:
     number = view.arguments.number("group")
     raft = await view.look("Consensus/RaftStatus", groups=[number])
     if not raft.groups:
@@ -69,7 +69,7 @@ PAGES = (
         title="Group {group}",
         template="group.html",
         query=("skip",),
-        parts=(Part(name="members", load=_members, seconds=3),),
+        parts=(Part(name="members", load=_load_members, seconds=3),),
         files=("pages.css",),
     ),
 )

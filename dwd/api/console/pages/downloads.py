@@ -21,7 +21,7 @@ _NOT_PLAIN = re.compile(r"[^\w. -]", re.ASCII)
 
 
 def attachment(key: str) -> dict[str, str]:
-    """Returns the headers of a file that is named as the last segment of the key."""
+    """Returns the headers that make a browser save the response as a file, named after the key's last segment."""
     last = key.rstrip("/").rpartition("/")[2].strip(". ")
     name = "".join(char if char.isprintable() and char != "\\" else "_" for char in last) or "object"
     disposition = f"attachment; filename=\"{_NOT_PLAIN.sub('_', name)}\"; filename*=UTF-8''{quote(name, safe='')}"
@@ -32,14 +32,14 @@ async def download(key: str, replies: AsyncGenerator[Any, None]) -> Reply:
     """Streams Admin/GetObject replies as a download. Errors before the first byte are raised."""
     sizes: list[int] = []
 
-    async def chunks() -> AsyncGenerator[Buffer, None]:
+    async def read_chunks() -> AsyncGenerator[Buffer, None]:
         async with aclosing(replies):
             sizes.append((await anext(replies)).head.size)
             async for reply in replies:
                 yield reply.chunk
 
     _ = begin_download()
-    stream = chunks()
+    stream = read_chunks()
     if (first := await anext(stream, None)) is None:
         return Reply(headers=attachment(key))
     return Reply(headers=attachment(key), ahead=[first], stream=stream, length=sizes[0])

@@ -8,7 +8,7 @@ from dwd.api.console.pages.lists import ROWS
 from dwd.base.errors import InvalidArgument, SafetyRefused
 
 PLANNED = ("policy", "repo", "depth", "scenario", "shard", "at", "bucket", "prefix", "versions")
-"""The arguments of the jobs that other pages offer."""
+"""The job arguments that the plan page accepts in its URL. Other pages link to it to start a job."""
 EVENTS = 10
 _OUTCOMES = {"pause": "is paused", "resume": "has resumed", "cancel": "is being cancelled"}
 
@@ -35,7 +35,7 @@ async def _load_history(view: View) -> Values:
 
 
 async def change_job_state(view: View, form: Arguments) -> Done:
-    """Pauses, resumes or cancels the job of the page, as the name of the action says."""
+    """Pauses, resumes or cancels the job that the page shows, depending on the form's `action` field."""
     action = form["action"]
     job = await view.call("Jobs/SetJob", job=view.arguments["job"], action=f"JOB_ACTION_{action.upper()}")
     return Done(message=f"Job {job.job} {f'is {job.state}' if job.over else _OUTCOMES[action]}.")
@@ -57,7 +57,7 @@ async def _load_plan(view: View) -> Values:
 
 
 async def _start(view: View, form: Arguments) -> Done:
-    """Starts the plan that was shown, and no other."""
+    """Starts the job, but only if its plan still has the hash of the plan that the user confirmed."""
     if not form["plan"]:
         raise InvalidArgument("console.no_plan", "no plan was confirmed", hint="reload the page")
     started = await view.call("Jobs/StartJob", **_build_job_request(view), plan_hash=form["plan"])

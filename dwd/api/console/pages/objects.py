@@ -13,8 +13,8 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.units import format_time
 
 
-def _place(view: View) -> dict[str, str]:
-    """Returns the bucket and key from the URL. A form cannot carry the key, because it changes line endings."""
+def _get_bucket_and_key(view: View) -> dict[str, str]:
+    """Returns the bucket and key from the URL. A form cannot carry the key, because forms change line endings."""
     if not view.arguments["key"]:
         raise InvalidArgument(
             "console.no_key", "the URL does not specify an object", hint="select an object in its bucket"
@@ -23,15 +23,15 @@ def _place(view: View) -> dict[str, str]:
 
 
 async def _load_page(view: View) -> Values:
-    return _place(view)
+    return _get_bucket_and_key(view)
 
 
 async def _facts(view: View) -> Values:
-    return {"found": await ignore_not_found(view.look("Admin/StatObject", **_place(view)))}
+    return {"found": await ignore_not_found(view.look("Admin/StatObject", **_get_bucket_and_key(view)))}
 
 
 async def _load_versions(view: View) -> Values:
-    bucket, key = _place(view).values()
+    bucket, key = _get_bucket_and_key(view).values()
     query, after = {"bucket": bucket, "prefix": key, "exact": True}, view.arguments["after"]
     page = newest = await view.look("Browsing/ListObjectVersions", **query, limit=ROWS)
     if after:
@@ -44,21 +44,23 @@ async def _load_versions(view: View) -> Values:
     }
 
 
-async def _restore(view: View, form: Arguments) -> Done:
-    await view.call("Browsing/RestoreObjectVersion", **_place(view), version=form["version"], seen_etag=form["seen"])
+async def _restore_version(view: View, form: Arguments) -> Done:
+    await view.call(
+        "Browsing/RestoreObjectVersion", **_get_bucket_and_key(view), version=form["version"], seen_etag=form["seen"]
+    )
     return Done(message=f"Restored version {form['version']} as the latest version.")
 
 
 async def _download(transfer: Transfer) -> Reply:
-    view, place = transfer.view, _place(transfer.view)
+    view, place = transfer.view, _get_bucket_and_key(transfer.view)
     return await download(place["key"], view.stream("Admin/GetObject", **place, version=view.arguments["version"]))
 
 
-async def _share(transfer: Transfer) -> Reply:
+async def _create_shared_link(transfer: Transfer) -> Reply:
     """Creates a shared link and returns it as JSON. It is a secret, so it never appears in a page's URL or HTML."""
     view, arguments = transfer.view, transfer.view.arguments
     spec = {"seconds": arguments.number("seconds"), "endpoint": arguments["endpoint"]}
-    link = await view.call("Browsing/ShareObject", **_place(view), **spec)
+    link = await view.call("Browsing/ShareObject", **_get_bucket_and_key(view), **spec)
     note = f"The link is valid until {format_time(link.expires_unix_ms)}, or until key {link.access_key} is disabled."
     note += f" Run `dwctl object unshare {link.link_id}` to revoke it."
     return Reply(
@@ -77,13 +79,16 @@ PAGES = (
             Part(name="facts", load=_facts, seconds=None, personal=True),
             Part(name="versions", load=_load_versions, seconds=None, personal=True),
         ),
-        actions={"restore": _restore},
+        actions={"restore": _restore_version},
         transfers=(
             TransferRoute(
                 method="GET", path="/ui/buckets/{bucket}/download", query=("key", "version"), handle=_download
             ),
             TransferRoute(
-                method="POST", path="/ui/buckets/{bucket}/share", query=("key", "seconds", "endpoint"), handle=_share
+                method="POST",
+                path="/ui/buckets/{bucket}/share",
+                query=("key", "seconds", "endpoint"),
+                handle=_create_shared_link,
             ),
         ),
         files=("pages.css", "share.js"),

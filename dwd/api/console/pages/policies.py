@@ -18,7 +18,7 @@ async def _load_policy(view: View) -> Values:
     return {"policy": await view.look("Iam/GetIamPolicy", name=view.arguments["policy"])}
 
 
-async def _create(view: View, form: Arguments) -> Done:
+async def _create_policy(view: View, form: Arguments) -> Done:
     name = form["name"].strip()
     if any(policy.name == name for policy in (await view.call("Iam/ListIamPolicies")).policies):
         raise AlreadyExists("iam.exists", f"policy {name} already exists", hint="open it to change its document")
@@ -26,12 +26,12 @@ async def _create(view: View, form: Arguments) -> Done:
     return Done(message=f"Created policy {name}.", go_to=url("policies", name))
 
 
-async def _save(view: View, form: Arguments) -> Done:
+async def _save_policy(view: View, form: Arguments) -> Done:
     policy = await view.call("Iam/PutIamPolicy", name=view.arguments["policy"], document=form["document"])
     return Done(message=f"Saved policy {policy.name}.", go_to=url("policies", policy.name))
 
 
-async def _delete(view: View, _form: Arguments) -> Done:
+async def _delete_policy(view: View, _form: Arguments) -> Done:
     await view.call("Iam/DeleteIamPolicy", name=view.arguments["policy"])
     return Done(message=f"Deleted policy {view.arguments['policy']}.", go_to=url("policies"))
 
@@ -61,7 +61,7 @@ PAGES = (
         section=Section.ACCESS,
         query=("skip",),
         parts=(Part(name="policies", load=_load_policies, seconds=None),),
-        actions={"create": _create},
+        actions={"create": _create_policy},
         files=("pages.css",),
     ),
     Page(
@@ -70,7 +70,7 @@ PAGES = (
         template="policy.html",
         load=_load_policy,
         parts=(Part(name="holders", load=_load_policy, seconds=None),),
-        actions={"save": _save, "delete": _delete, **ATTACHING},
+        actions={"save": _save_policy, "delete": _delete_policy, **ATTACHING},
         files=("pages.css",),
     ),
 )

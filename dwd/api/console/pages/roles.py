@@ -16,7 +16,7 @@ async def _load_providers(view: View) -> Values:
     return {"rows": (await view.look("Iam/ListOidcProviders")).providers}
 
 
-async def _create(view: View, form: Arguments) -> Done:
+async def _create_role(view: View, form: Arguments) -> Done:
     role = await view.call(
         "Iam/CreateIamRole",
         name=form["name"].strip(),
@@ -29,17 +29,17 @@ async def _create(view: View, form: Arguments) -> Done:
     return Done(message=f"Created role {role.arn}.")
 
 
-async def _set(view: View, form: Arguments) -> Done:
+async def _set_role_enabled(view: View, form: Arguments) -> Done:
     role = await view.call("Iam/SetIamRole", name=form["name"], enabled=form["enabled"] == "yes")
     return Done(message=f"Role {role.name} is {'enabled' if role.enabled else 'disabled'}.")
 
 
-async def _revoke(view: View, form: Arguments) -> Done:
+async def _revoke_sessions(view: View, form: Arguments) -> Done:
     role = await view.call("Iam/SetIamRole", name=form["name"], revoke_sessions=True)
     return Done(message=f"The sessions of role {role.name} end within five seconds.")
 
 
-async def _delete(view: View, form: Arguments) -> Done:
+async def _delete_role(view: View, form: Arguments) -> Done:
     await view.call("Iam/DeleteIamRole", name=form["name"])
     return Done(message=f"Deleted role {form['name']}.")
 
@@ -55,7 +55,13 @@ PAGES = (
             Part(name="roles", load=_load_roles, seconds=None),
             Part(name="providers", load=_load_providers, seconds=None),
         ),
-        actions={"create": _create, "set": _set, "revoke": _revoke, "delete": _delete, **ATTACHING},
+        actions={
+            "create": _create_role,
+            "set": _set_role_enabled,
+            "revoke": _revoke_sessions,
+            "delete": _delete_role,
+            **ATTACHING,
+        },
         files=("pages.css",),
     ),
 )

@@ -17,7 +17,7 @@ _CHANGED = frozenset({"objects.precondition_failed", "meta.object_changed"})
 
 
 def encode_selection(key: str, version: str, etag: str) -> str:
-    """Returns the value of a checkbox. It is encoded because HTML and forms change some characters of keys."""
+    """Encodes an object version as a checkbox value. Base64 is used because HTML and forms alter some characters."""
     return ".".join(urlsafe_b64encode(text.encode()).decode() for text in (key, version, etag))
 
 

@@ -15,7 +15,10 @@ LISTED = 10
 
 
 def _select_tiles(shards: Sequence[Any]) -> list[Any]:
-    """Selects the heat map's shards in key order. If there are too many, the hottest represents its neighbors."""
+    """Selects the shards to show in the heat map, in key order.
+
+    If there are too many, each run of adjacent shards is represented by a leaderless shard, or else by its hottest.
+    """
     width = max(1, -(-len(shards) // TILES_MAX))
     runs = (shards[start : start + width] for start in range(0, len(shards), width))
     return [max(run, key=lambda shard: (not shard.leader, shard.pressure)) for run in runs]

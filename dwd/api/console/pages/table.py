@@ -1,4 +1,4 @@
-"""All pages of the console. The menu lists those of one section and rank in this order."""
+"""All pages of the console. Pages with the same section and rank appear in the menu in this order."""
 
 from __future__ import annotations
 

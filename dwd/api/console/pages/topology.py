@@ -18,7 +18,7 @@ LEVELS = ("zone", "rack", "node", "device")
 
 @frozen
 class Loss:
-    """What a loss would cost, in a few words. A greater `rank` is worse."""
+    """A short description of the impact of losing a failure domain. A greater `rank` is worse."""
 
     rank: int
     tone: str
@@ -35,7 +35,10 @@ class Domain:
 
 
 def loss_of(cost: Any) -> Loss:
-    """Puts a LossCost into words. Where data and votes are both safe, the smaller margin is shown."""
+    """Describes a LossCost, the impact of losing a failure domain.
+
+    If both data and quorums would survive, it shows the smaller of two margins: spare fragments and spare Raft votes.
+    """
     harms = ["data unreadable"] if cost.unreadable else []
     if cost.groups_stopped:
         harms.append("cluster stops" if cost.control_stopped else f"{counted(cost.groups_stopped, 'shard')} down")
@@ -52,7 +55,7 @@ def loss_of(cost: Any) -> Loss:
 
 
 def build_domain_tree(domains: Iterable[Any]) -> list[Domain]:
-    """Links a depth-first list of domains into a tree, and returns all of them. The first is the region."""
+    """Links a depth-first list of failure domains into a tree. Returns all tree nodes, starting with the region."""
     all_domains: list[Domain] = []
     path: list[Domain] = []
     for domain in domains:
@@ -91,7 +94,7 @@ async def _load_regions(view: View) -> Values:
     return {"regions": (await view.look("Regions/ListRegions")).regions}
 
 
-async def _goals(view: View) -> Values:
+async def _load_goals(view: View) -> Values:
     listing = await view.look("Topology/ListGoals")
     return {"goals": sorted(listing.goals, key=lambda goal: goal.state == "kept"), "more": listing.more}
 
@@ -105,7 +108,7 @@ PAGES = (
         parts=(
             Part(name="domains", load=_load_domains, seconds=10),
             Part(name="regions", load=_load_regions, seconds=30),
-            Part(name="goals", load=_goals, seconds=30),
+            Part(name="goals", load=_load_goals, seconds=30),
         ),
     ),
 )

@@ -18,7 +18,7 @@ async def _list_users(view: View) -> list[Any]:
     return [user for user in (await view.look("Admin/ListUsers")).users if user.name != STS_USER]
 
 
-async def _users(view: View) -> Values:
+async def _load_users(view: View) -> Values:
     users, word = await _list_users(view), view.arguments["find"].lower()
     return {"shown": paginate(view, [user for user in users if word in user.name], "find")}
 
@@ -78,12 +78,12 @@ async def _create_group(view: View, form: Arguments) -> Done:
     return Done(message=f"Created group {group.name}.")
 
 
-async def _join(view: View, form: Arguments) -> Done:
+async def _add_to_group(view: View, form: Arguments) -> Done:
     group = await view.call("Iam/SetIamGroup", name=form["group"].strip(), add_users=[form["user"].strip()])
     return Done(message=f"Added {form['user']} to group {group.name}.")
 
 
-async def _leave(view: View, form: Arguments) -> Done:
+async def _remove_from_group(view: View, form: Arguments) -> Done:
     group = await view.call("Iam/SetIamGroup", name=form["group"], remove_users=[form["user"]])
     return Done(message=f"Removed {form['user']} from group {group.name}.")
 
@@ -94,7 +94,7 @@ async def _delete_group(view: View, form: Arguments) -> Done:
 
 
 _KEY_ACTIONS = {"set-key": _set_key, "delete-key": _delete_key}
-_MEMBER_ACTIONS = {"join": _join, "leave": _leave, **ATTACHING}
+_MEMBER_ACTIONS = {"join": _add_to_group, "leave": _remove_from_group, **ATTACHING}
 PAGES = (
     Page(
         path="/ui/users",
@@ -102,7 +102,7 @@ PAGES = (
         template="users.html",
         section=Section.ACCESS,
         query=("find", "skip"),
-        parts=(Part(name="users", load=_users, seconds=None),),
+        parts=(Part(name="users", load=_load_users, seconds=None),),
         actions={"create": _create_user},
         files=("pages.css",),
     ),

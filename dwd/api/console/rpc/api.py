@@ -45,7 +45,7 @@ class Api:
         return bound
 
     async def call(self, peer: Peer, role: Role, method: str, fields: Fields) -> Any:
-        return await self._invoker.unary(self._call(peer, role, method, fields))
+        return await self._invoker.unary(self._build_call(peer, role, method, fields))
 
     async def look(self, peer: Peer, role: Role, method: str, fields: Fields) -> Any:
         """Calls a read-only method.
@@ -62,7 +62,7 @@ class Api:
         async with shared.asking:
             if self._clock.monotonic() >= shared.until:
                 try:
-                    shared.answer = await self._invoker.poll(self._call(peer, role, method, fields))
+                    shared.answer = await self._invoker.poll(self._build_call(peer, role, method, fields))
                 except PermissionDenied:  # each viewer's refusal has a record of its own
                     raise
                 except DwError as error:  # it is shared too, or all who wait would fail one after the other
@@ -73,24 +73,24 @@ class Api:
         return shared.answer
 
     def forget(self) -> None:
-        """Drops the shared answers, after a change that they may not show."""
+        """Clears the cache of replies that viewers share. Call it after a change, which may have made them stale."""
         self._shared.clear()
 
     def stream(self, peer: Peer, role: Role, method: str, fields: Fields) -> AsyncGenerator[Any, None]:
-        return self._invoker.stream(self._call(peer, role, method, fields))
+        return self._invoker.stream(self._build_call(peer, role, method, fields))
 
     async def send(self, peer: Peer, role: Role, method: str, requests: AsyncIterator[Fields]) -> Any:
         """Calls a method that takes a stream of requests."""
         first = await anext(requests)
 
-        async def messages() -> AsyncIterator[Any]:
+        async def build_messages() -> AsyncIterator[Any]:
             yield _build_request(method, first)
             async for fields in requests:
                 yield _build_request(method, fields)
 
-        return await self._invoker.upload(self._call(peer, role, method, first), messages())
+        return await self._invoker.upload(self._build_call(peer, role, method, first), build_messages())
 
-    def _call(self, peer: Peer, role: Role, method: str, fields: Fields) -> AdminCall:
+    def _build_call(self, peer: Peer, role: Role, method: str, fields: Fields) -> AdminCall:
         return AdminCall(self.origin, peer, role, method, partial(_build_request, method, fields))
 
 

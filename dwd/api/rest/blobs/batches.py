@@ -32,9 +32,12 @@ BODY_BYTES_MAX = 2 * MIB
 Result = TypeVar("Result")
 GETS_AT_ONCE = 8
 BLOB_BYTES_MAX = 256 * KIB
-"""Larger blobs are read one by one, as streams."""
+"""The largest blob that a batch returns. A larger blob must be streamed in a request of its own."""
 WINDOW_BYTES = GETS_AT_ONCE * BLOB_BYTES_MAX * 8 // 3
-"""The memory for one window of blobs. Base64 adds a third, and is held in both the documents and their JSON."""
+"""The memory for one window: the blobs of a batch that are read concurrently.
+
+Base64 adds a third, and the encoded content is held twice, in the documents and in their JSON.
+"""
 DELETES_AT_ONCE = 32
 """Each delete is a separate Raft command, and concurrent ones share log batches."""
 
@@ -168,7 +171,7 @@ async def _stream_lines(exchange: Exchange, bucket: str, keys: list[str]) -> Asy
     A window holds its memory budget until the client has received it. A slow client's budget is lent to others.
     """
     budget = exchange.context.filling
-    async with aclosing(map_in_windows(keys, GETS_AT_ONCE, lambda key: _read(exchange, bucket, key))) as reading:
+    async with aclosing(map_in_windows(keys, GETS_AT_ONCE, lambda key: _read_blob(exchange, bucket, key))) as reading:
         for start in range(0, len(keys), GETS_AT_ONCE):
             async with budget.hold(
                 WINDOW_BYTES, deadline=exchange.deadline(), line=exchange.request_id, lend_after=LEND_SECONDS
@@ -180,7 +183,7 @@ async def _stream_lines(exchange: Exchange, bucket: str, keys: list[str]) -> Asy
                 del piece
 
 
-async def _read(exchange: Exchange, bucket: str, key: str) -> WholeBlob | Failure:
+async def _read_blob(exchange: Exchange, bucket: str, key: str) -> WholeBlob | Failure:
     try:
         async with exchange.authorize_batch_item(Effect.READ, key):
             exchange.require(Need.READ, bucket, key)

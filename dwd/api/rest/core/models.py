@@ -159,7 +159,10 @@ def _strip_titles(schema: Any) -> Any:
 
 
 def _convert_error(code: str, what: str, error: ValidationError) -> InvalidArgument:
-    """Converts a pydantic error. Its first fault also fills the fields that `dwd.base.validation` uses."""
+    """Converts a pydantic error to InvalidArgument.
+
+    The first validation failure fills the error's `field`, `rule` and `allowed`, as in `dwd.base.validation`.
+    """
     faults = error.errors(include_url=False, include_input=False)[:FAULTS_MAX]
     described = "; ".join(f"{_format_location(fault['loc'])}: {fault['msg']}" for fault in faults)
     first = faults[0]

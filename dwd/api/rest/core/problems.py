@@ -67,7 +67,10 @@ _FAILED = _Kind(500, ASK, "internal error on the node")
 _PUBLIC_CODES = frozenset(
     {"geo.no_quorum", "geo.quorum_incomplete", "geo.bytes_away", "geo.relearning", "geo.strong_changing"}
 )
-"""Applications choose their consistency level, so they are told which regions answered."""
+"""Error codes whose details applications may see.
+
+Applications choose their consistency level, so they are told which regions answered.
+"""
 _SQL_PREFIX = "sql."
 """SQL errors concern only the caller's own query, so they are never hidden."""
 _BY_CODE = {

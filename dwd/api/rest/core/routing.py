@@ -66,7 +66,10 @@ class Route(Generic[T]):
 
 
 class Router(Generic[T]):
-    """Finds routes by the literal that their path begins with, then in the order they were given."""
+    """Finds the route for a request.
+
+    Routes are indexed by a literal segment of their path. Routes that share it are tried in the order given.
+    """
 
     def __init__(self, routes: Iterable[Route[T]]) -> None:
         self._routes: dict[str, list[Route[T]]] = {}
@@ -102,5 +105,5 @@ class Router(Generic[T]):
 
 
 def _extract_route_key(path: str) -> str:
-    """Returns the third path segment without its verb. Routes are indexed by it."""
+    """Returns the key that routes are indexed by: the third path segment, without any `:verb` suffix."""
     return path.split("/", 4)[3].partition(":")[0] if path.count("/") >= 3 else path
