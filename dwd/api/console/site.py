@@ -167,6 +167,7 @@ class Site:
         raise NotFound("console.no_page", "page not found", hint="choose a page from the menu")
 
     def _view(self, incoming: Request, session: Session, path: str, arguments: Mapping[str, str]) -> View:
+        """Builds the `View` through which a page calls the admin API with the session's role."""
         role, api = self.sessions.role(session), self._api.bind_request(incoming)
         return View(api=api, clock=self._clock, peer=session.peer, role=role, path=path, arguments=Arguments(arguments))
 
@@ -230,6 +231,7 @@ class Site:
                 yield chunk
 
     def _changed(self) -> None:
+        """Clears cached API replies and re-renders live parts, after a request that may have changed the cluster."""
         self._api.forget()
         self.live.refresh()
 

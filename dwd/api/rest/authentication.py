@@ -93,7 +93,10 @@ class Authenticator:
         return Principal(peer=bearer_of(row), caller=caller, role=row.role, scopes=row.scopes)
 
     async def confirm(self, principal: Principal) -> None:
-        """Raises Unauthenticated unless the token is still valid, with the same rights. Raises Unavailable."""
+        """Checks that the caller's token is still valid and has the same rights.
+
+        Raises Unauthenticated if not, or Unavailable.
+        """
         row, user = await self._tokens.find(principal.peer.name, fresh=True)
         rights = (user.admin, await self._tokens.rights_of(user.name)) if user else None
         if row is None or (row.user and rights != (principal.caller.admin, principal.caller.rights)):

@@ -66,7 +66,7 @@ class ValidationServicer(validation_pb2_grpc.ValidationServicer):
         return pb.ListFieldsReply(fields=[_describe_field(field) for field in fields])
 
     async def TestField(self, request: pb.TestFieldRequest, context: Context) -> pb.Verdict:
-        """Tests a value against a field's rules. Invalid UTF-8 is treated as it is by APIs that accept bytes."""
+        """Tests a value against a field's rules. Invalid UTF-8 is decoded as in the APIs that accept bytes."""
         try:
             get_declared_field(request.name).check(request.value.decode("utf-8", "surrogateescape"))
         except InvalidArgument as error:

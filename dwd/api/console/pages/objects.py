@@ -27,6 +27,7 @@ async def _load_page(view: View) -> Values:
 
 
 async def _facts(view: View) -> Values:
+    """Loads the object's metadata for the template. The value is None if the object does not exist."""
     return {"found": await ignore_not_found(view.look("Admin/StatObject", **_get_bucket_and_key(view)))}
 
 

@@ -18,6 +18,7 @@ async def _load_readiness(view: View) -> Values:
 
 
 async def _links(view: View) -> Values:
+    """Loads the state and lag of the replication link to each other region."""
     return {"found": await ignore_not_found(view.look("Geo/GeoStatus"))}
 
 
