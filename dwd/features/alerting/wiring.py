@@ -28,7 +28,10 @@ from dwd.runtime.config.sections import Raft
 from dwd.runtime.pacing import PACE_FULL
 
 WAITING_JOBS = ("bucket.mirror", "authority.rotate")
-"""A mirror waits for changes, and a rotation gives operators days to renew their certificates."""
+"""The job kinds that wait by design.
+
+A mirror waits for changes, and a CA rotation gives operators days to renew their certificates.
+"""
 
 
 def start(context: FeatureContext) -> None:

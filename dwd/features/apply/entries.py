@@ -31,11 +31,11 @@ class EntryFormat:
         return self.adapter.validate_python(value)
 
     def export(self, section: str, name: str, entry: Any) -> Any:
-        """Returns the entry with a reference in place of each secret."""
+        """Returns the entry as a JSON value. Each secret is replaced by a reference to an environment variable."""
         value = self._dump(entry)
         for key in self.secrets:
             if getattr(entry, key):
-                value[key] = {"from_env": _name_variable(section, name, key), "keep_stored": True}
+                value[key] = {"from_env": _make_env_name(section, name, key), "keep_stored": True}
         return value
 
     def compare(self, current: Any, wanted: Any) -> tuple[Fields, Fields]:
@@ -76,7 +76,7 @@ class EntryFormat:
 find_format = cache(EntryFormat)
 
 
-def _name_variable(section: str, name: str, key: str) -> str:
+def _make_env_name(section: str, name: str, key: str) -> str:
     """Returns the name of the environment variable for a secret.
 
     Names such as a-b and a.b must not share a variable. The prefix DWD_ is avoided, because it configures a daemon.

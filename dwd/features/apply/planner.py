@@ -48,7 +48,7 @@ class Plan:
 
 
 class Planner:
-    """Plans or exports for one request. Its methods raise PermissionDenied and Unavailable."""
+    """Plans or exports a cluster file for one request. Its methods raise PermissionDenied and Unavailable."""
 
     def __init__(self, handlers: Mapping[str, Handler[Any]], role: Role, *, prune: bool = False) -> None:
         self._handlers, self._role, self._prune = handlers, role, prune
@@ -59,7 +59,7 @@ class Planner:
             handler.planned, handler.role = self._wanted, role
 
     async def export(self, sections: Iterable[str]) -> dict[str, Any]:
-        """Returns the named sections, or all that have entries. Raises InvalidArgument."""
+        """Exports the named sections. If none are named, exports every nonempty section. Raises InvalidArgument."""
         document: dict[str, Any] = {section: {} for section in sections}
         for section in list(document or self._handlers):
             if section not in self._handlers:
@@ -128,7 +128,10 @@ class Planner:
         return wanted.model_copy(update=preserved)
 
     async def _drop_forbidden_secrets(self, section: str, name: str, wanted: Any, current: Any) -> Any:
-        """Ignores the file's secrets unless the caller may replace them, because a comparison would confirm a guess."""
+        """Removes the secrets from `wanted` unless the caller may replace them.
+
+        Otherwise, a plan that reports no change would confirm that the caller had guessed the stored secret.
+        """
         handler = self._handlers[section]
         keys = [key for key in find_format(handler.model).secrets if getattr(wanted, key) is not None]
         if not keys or self._role is Role.ADMIN:

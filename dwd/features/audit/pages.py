@@ -57,7 +57,7 @@ async def _export(transfer: Transfer) -> Reply:
     form = view.arguments["format"] or "jsonl"
     name = f"audit.{form}"
 
-    async def chunks() -> AsyncGenerator[Buffer, None]:
+    async def iter_chunks() -> AsyncGenerator[Buffer, None]:
         nonlocal name
         async with aclosing(view.stream("Audit/ExportAudit", filter=_parse_filter(view), format=form)) as pieces:
             async for piece in pieces:
@@ -66,7 +66,7 @@ async def _export(transfer: Transfer) -> Reply:
                 if piece.data:
                     yield piece.data
 
-    stream = chunks()
+    stream = iter_chunks()
     if (first := await anext(stream, None)) is None:
         return Reply(headers=attachment(name))
     return Reply(headers=attachment(name), ahead=[first], stream=stream)

@@ -54,7 +54,9 @@ class Quorum(Protocol):
         """Returns whether this node hears from a leader."""
         ...
 
-    def votes(self) -> bool: ...
+    def votes(self) -> bool:
+        """Returns whether this node is a voter of the control group."""
+        ...
 
     async def is_speaker(self) -> bool:
         """Returns whether this node must notify every channel.
@@ -69,7 +71,9 @@ class OutageStore(Protocol):
 
     async def load(self) -> Outage | None: ...
 
-    async def keep(self, known: Outage | None) -> None: ...
+    async def keep(self, known: Outage | None) -> None:
+        """Saves the outage, or deletes the saved outage if `known` is None."""
+        ...
 
 
 @dataclass(slots=True, kw_only=True)

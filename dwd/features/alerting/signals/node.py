@@ -22,9 +22,10 @@ GROUPS_IN_A_PIECE = 100
 
 
 def group_gauges(host: HostView, down: Collection[NodeId], uncounted: int, dead: int = 0) -> Work[Values]:
-    """Computes the Raft group gauges. `uncounted` is the number of shards led here that have no block count.
+    """Computes the Raft group gauges.
 
-    `dead` is the number of shards without a living replica, which control's leader reports in their place.
+    `uncounted` is the number of shards that this node leads and whose blocks are not counted yet. `dead` is the number
+    of shards without a live replica, which only the control group's leader reports.
     """
     leaderless: list[GroupId] = []
     at_risk = broken = 0
@@ -65,6 +66,7 @@ def block_gauges(walker: Walker) -> Values:
 
 
 def of_certificate(life: Life, now_ms: int) -> Values:
+    """Yields, for each urgency level, whether the renewal of this node's certificate is overdue."""
     for level in (Alarm.SOON, Alarm.URGENT):
         yield gauges.CERTIFICATE_OVERDUE, alarm_of(life, now_ms) >= level, {"urgency": level.name.lower()}
 

@@ -23,9 +23,12 @@ from dwd.runtime.worker import Progress
 
 SAVE_SECONDS = 1.0
 SILENT_SECONDS = 60.0
-"""After so long, a shard that no node reports counts as dead, although a silent node may hold it."""
+"""How long before a shard that no node reports counts as dead, even if an unresponsive node may hold it."""
 QUIET_SECONDS = 30.0
-"""On a quiet node only the devices can change unannounced. The other gauges are refreshed this often."""
+"""The refresh interval of the gauges on an idle node.
+
+Devices are checked more often, because only their state can change without a notification.
+"""
 STALE_SECONDS = 60.0
 """Older samples are not reported, so that a paused worker does not keep reporting good health."""
 
@@ -53,7 +56,7 @@ class StateWatch:
         """Exports the gauges during the block."""
         with ExitStack() as stack:
             for instrument in (*gauges.OF_THE_LEADER, *gauges.OF_EACH_NODE):
-                stack.callback(instrument.watch(partial(self._reading, instrument)))
+                stack.callback(instrument.watch(partial(self._get_last_sample, instrument)))
             yield
 
     async def work(self) -> Progress:
@@ -68,7 +71,7 @@ class StateWatch:
         groups = await run_in_steps(
             node.group_gauges(context.host, down, len(walker.list_uncounted_shards()), self._dead_shards)
         )
-        for instrument, value, labels in (*groups, *devices, *self._others(topology)):
+        for instrument, value, labels in (*groups, *devices, *self._sample_other_gauges(topology)):
             samples[instrument].append((float(value), labels))
         self._seen, self._sampled_at = dict(samples), context.clock.monotonic()
         if topology is not None and context.host.leads(CONTROL_GROUP):  # last, so that no gauge waits for others
@@ -81,7 +84,10 @@ class StateWatch:
         return Progress.IDLE
 
     async def _find_dead_shards(self, topology: Topology, down: set[NodeId]) -> None:
-        """Counts shards without a live replica. It asks again only if the down nodes change or a shard is missing."""
+        """Counts the shards that have no live replica.
+
+        Other nodes are queried again only if the down nodes or the remote shards change, or a shard is missing.
+        """
         shards = frozenset(shard.group for shard in topology.shard_map.ranges if down)
         elsewhere = shards.difference(self._context.host.groups())
         if self._dead_shards or self._asked_about != (elsewhere, down):
@@ -95,7 +101,7 @@ class StateWatch:
             else:
                 self._dead_shards, self._asked_about = missing, (elsewhere, down)
 
-    def _others(self, topology: Topology | None) -> Values:
+    def _sample_other_gauges(self, topology: Topology | None) -> Values:
         context, now_ms = self._context, self._context.clock.unix_ms()
         yield from node.block_gauges(context.healing.walker)
         yield from node.of_certificate(context.certificate().life, now_ms)
@@ -107,7 +113,7 @@ class StateWatch:
                 yield from signals(context)
             yield from self._stalls.job_gauges(context.jobs.live(), now_ms)
 
-    def _reading(self, instrument: Gauge) -> Reading:
+    def _get_last_sample(self, instrument: Gauge) -> Reading:
         deposed = instrument in gauges.OF_THE_LEADER and not self._context.host.leads(CONTROL_GROUP)
         if deposed or self._context.clock.monotonic() - self._sampled_at > STALE_SECONDS:
             return ()

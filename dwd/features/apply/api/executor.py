@@ -36,10 +36,13 @@ class Executor:
         self._invoker = AdminInvoker(context.servicer, context.middleware, self._ensure_fresh)
 
     async def authorize(self, plan: Plan) -> None:
-        """Raises PermissionDenied if the caller's role or a compliance framework forbids any of the calls."""
+        """Checks in advance that every call of the plan is allowed.
+
+        Raises PermissionDenied if the caller's role or a compliance framework forbids a call.
+        """
         async for path, call in iter_yielding(plan.calls):
-            with _name_entry(path, "nothing was changed"):
-                prepared = self._prepare(call)
+            with _annotate_errors(path, "nothing was changed"):
+                prepared = self._build_admin_call(call)
                 with self._context.middleware.record_denials(prepared.request):
                     await self._invoker.authorize(prepared.request, prepared.role, prepared.message)
                     populate_request(prepared.request, prepared.message())
@@ -50,26 +53,26 @@ class Executor:
     async def run(self, plan: Plan) -> None:
         """Makes the plan's calls in order, and stops at the first that fails."""
         for done, (path, call) in enumerate(plan.calls):
-            with _name_entry(path, f"{done} of {len(plan.calls)} steps are done; applying again makes the rest"):
-                if warning := getattr(await self._call_when_admitted(call), "region_warning", ""):
+            with _annotate_errors(path, f"{done} of {len(plan.calls)} steps are done; applying again makes the rest"):
+                if warning := getattr(await self._call_with_retries(call), "region_warning", ""):
                     plan.notes.append(f"{'/'.join(path)}: {warning}")
                 await self._context.meta.refresh_view(deadline=self._context.deadline())
                 if call.fields.get("kind") == "bucket.profile":
                     await self._await_profile(call)
 
-    async def _call_when_admitted(self, call: Call) -> object:
+    async def _call_with_retries(self, call: Call) -> object:
         """Makes the call, and retries on Busy, because a large file can exceed the caller's rate limit."""
         for _ in range(RETRIES_MAX):
             try:
-                return await self._invoker.unary(self._prepare(call))
+                return await self._invoker.unary(self._build_admin_call(call))
             except Busy as error:
                 if is_fixed_limit(error):
                     raise
             await asyncio.sleep(RETRY_SECONDS)
-        return await self._invoker.unary(self._prepare(call))
+        return await self._invoker.unary(self._build_admin_call(call))
 
     async def _await_profile(self, call: Call) -> None:
-        """Waits until the job has stored the bucket's new profile. It converts the data afterward."""
+        """Waits until the `bucket.profile` job has stored the new profile. Does not wait for the data conversion."""
         arguments = call.fields["arguments"]
         for _ in range(RETRIES_MAX):
             row = self._context.meta.view.bucket(arguments["bucket"])
@@ -78,7 +81,7 @@ class Executor:
             await asyncio.sleep(RETRY_SECONDS)
         raise Busy("config.job_waiting", "its job has not changed the profile yet", hint="see `dwctl job list`")
 
-    def _prepare(self, call: Call) -> AdminCall:
+    def _build_admin_call(self, call: Call) -> AdminCall:
         request_type: Any = message_factory.GetMessageClass(method_descriptor(call.method).input_type)
         try:
             message = request_type(**call.fields)
@@ -92,7 +95,7 @@ class Executor:
 
 
 @contextmanager
-def _name_entry(path: KeyPath, progress: str) -> Iterator[None]:
+def _annotate_errors(path: KeyPath, progress: str) -> Iterator[None]:
     try:
         yield
     except DwError as error:

@@ -48,10 +48,14 @@ class BucketChange:
         return any(getattr(self.wanted, key) != getattr(self.current, key) for key in keys)
 
     def is_blocked_until_set(self, setting: str) -> bool:
+        """Returns whether a public access block setting is on before the change. New buckets count as fully blocked."""
         return self.is_new or self.current.blocks(setting)
 
     def list_calls(self, *, public_policy: bool, public_acl: bool) -> Iterator[Call]:
-        """Yields the calls that make the change. The flags say that a changed policy or ACL is public."""
+        """Yields the admin API calls that make the change.
+
+        `public_policy` and `public_acl` say whether the change sets a public policy or a public ACL.
+        """
         wanted = self.wanted
         at_rest = {
             "name": self.name,
@@ -63,42 +67,44 @@ class BucketChange:
             yield Call(CREATE, at_rest | _pick(wanted, "owner", *PLACEMENT))
         elif self.differs("compression", "encryption", "named_key"):
             yield Call("Keys/SetBucketAtRest", at_rest)
-        yield from self._change_documents()
-        yield from self._change_limits()
-        yield from self._change_replication()
-        yield from self._change_access(public_policy=public_policy, public_acl=public_acl)
+        yield from self._plan_document_calls()
+        yield from self._plan_limit_calls()
+        yield from self._plan_replication_calls()
+        yield from self._plan_access_calls(public_policy=public_policy, public_acl=public_acl)
         if not self.is_new and self.differs(*PLACEMENT):
             arguments = list_job_arguments(self.name, build_policy(wanted))
             yield Call("Jobs/StartJob", {"kind": "bucket.profile", "arguments": arguments})
 
-    def _change_documents(self) -> Iterator[Call]:
-        """Yields the document calls.
+    def _plan_document_calls(self) -> Iterator[Call]:
+        """Yields the calls that change the bucket's configuration documents, such as lifecycle and CORS.
 
-        Versioning is enabled before lifecycle rules change, and suspended only afterward. So the rules never delete
-        without the versioning that either entry has.
+        Versioning is enabled before lifecycle rules change, and suspended only afterward. So lifecycle rules never
+        delete objects without the versioning that their entry specifies.
         """
         wanted = self.wanted
         if self.differs("versioning") and wanted.versioning == "enabled":
-            yield self._put_document("versioning", format_versioning(wanted.versioning))
+            yield self._make_document_call("versioning", format_versioning(wanted.versioning))
         if self.differs("object_lock") and (lock := wanted.object_lock):
-            yield self._put_document("object-lock", format_object_lock(lock.mode, days=lock.days, years=lock.years))
+            yield self._make_document_call(
+                "object-lock", format_object_lock(lock.mode, days=lock.days, years=lock.years)
+            )
         if self.differs("lifecycle"):
             size = self.current.lifecycle.TransitionDefaultMinimumObjectSize if self.current.lifecycle else ""
             if wanted.lifecycle and wanted.lifecycle.TransitionDefaultMinimumObjectSize != size:
-                yield self._set("lifecycle")
+                yield self._make_set_call("lifecycle")
             else:
-                yield self._put_document("lifecycle", wanted.lifecycle.to_xml() if wanted.lifecycle else "")
+                yield self._make_document_call("lifecycle", wanted.lifecycle.to_xml() if wanted.lifecycle else "")
         if self.differs("versioning") and wanted.versioning == "suspended":
-            yield self._put_document("versioning", format_versioning(wanted.versioning))
+            yield self._make_document_call("versioning", format_versioning(wanted.versioning))
         if self.differs("cors"):
-            yield self._put_document("cors", wanted.cors.to_xml() if wanted.cors else "")
+            yield self._make_document_call("cors", wanted.cors.to_xml() if wanted.cors else "")
         if self.differs("tags"):
-            yield self._put_document("tagging", format_tags(wanted.tags) if wanted.tags else "")
-        yield from map(self._set, filter(self.differs, ("encryption_options", "website", "logging")))
+            yield self._make_document_call("tagging", format_tags(wanted.tags) if wanted.tags else "")
+        yield from map(self._make_set_call, filter(self.differs, ("encryption_options", "website", "logging")))
         if self.differs("notifications", "notification_paths"):
-            yield self._set("notifications", notification_paths=reveal(wanted.notification_paths))
+            yield self._make_set_call("notifications", notification_paths=reveal(wanted.notification_paths))
 
-    def _change_limits(self) -> Iterator[Call]:
+    def _plan_limit_calls(self) -> Iterator[Call]:
         for key in filter(self.differs, ("quota", "quota_all_regions")):
             holder = {"holder": "bucket", "name": self.name, "all_regions": key != "quota"}
             yield Call("Lifecycle/SetQuota", holder | dict(getattr(self.wanted, key) or {}))
@@ -108,13 +114,13 @@ class BucketChange:
             unset = [key.replace("_", "-") for key in rules]
             yield Call("Validation/SetBucketRules", {"bucket": self.name, "rules": rules, "unset": unset})
 
-    def _change_replication(self) -> Iterator[Call]:
+    def _plan_replication_calls(self) -> Iterator[Call]:
         wanted, current = self.wanted.replication, self.current.replication
         keys = ("consistency", "rpo_seconds", "rpo_guard", "read_through", "redirect")
         fields = {key: value for key, value in _pick(wanted, *keys).items() if value != getattr(current, key)}
         if (wanted.regions, wanted.rules) != (current.regions, current.rules):
             if wanted.rules:
-                yield self._set("replication")
+                yield self._make_set_call("replication")
             else:
                 fields |= {"regions": wanted.regions, "everywhere": not wanted.regions}
         if fields:
@@ -124,7 +130,7 @@ class BucketChange:
             conflicts["keep_days"] = conflicts.pop("conflict_keep_days")
             yield Call("Conflicts/SetConflictStrategy", {"bucket": self.name, **conflicts})
 
-    def _change_access(self, *, public_policy: bool, public_acl: bool) -> Iterator[Call]:
+    def _plan_access_calls(self, *, public_policy: bool, public_acl: bool) -> Iterator[Call]:
         """Yields the calls for ownership, the ACL, the policy and the public access block.
 
         An interim block lets a public policy or ACL be stored without taking effect.
@@ -141,20 +147,20 @@ class BucketChange:
         has_interim = bool(lifted or added) and wanted.block_public_access is not None
         if has_interim:
             interim = {*filter(self.is_blocked_until_set, BLOCKS), *added} - lifted
-            yield self._set("block_public_access", block_public_access=sorted(interim))
+            yield self._make_set_call("block_public_access", block_public_access=sorted(interim))
         order = ("acl", "ownership") if wanted.acl is None else ("ownership", "acl")
-        yield from map(self._set, filter(self.differs, order))
+        yield from map(self._make_set_call, filter(self.differs, order))
         if self.differs("policy"):
             fields = {"bucket": self.name, "document": format_json(wanted.policy)}
             yield Call("BucketConfiguration/SetBucketPolicy", fields)
         if has_interim or self.differs("block_public_access"):
-            yield self._set("block_public_access")
+            yield self._make_set_call("block_public_access")
 
-    def _put_document(self, kind: str, document: str) -> Call:
+    def _make_document_call(self, kind: str, document: str) -> Call:
         fields = {"bucket": self.name, "kind": kind, "document": document}
         return Call("BucketConfiguration/SetBucketConfiguration", fields)
 
-    def _set(self, key: str, **overrides: object) -> Call:
+    def _make_set_call(self, key: str, **overrides: object) -> Call:
         content = {key: None} | self.wanted.model_dump(mode="json", include={key}, exclude_defaults=True) | overrides
         return Call("ClusterFile/SetBucketSetting", {"bucket": self.name, "name": key, "content": format_json(content)})
 

@@ -112,7 +112,10 @@ class BucketHandler(Handler[Bucket]):
         return list(change.list_calls(public_policy=public_policy, public_acl=public_acl))
 
     async def plan_removal(self, name: str, current: Bucket) -> list[Call]:
-        """Plans to delete an empty bucket. DeleteBucket checks again, so a write after this plan is safe too."""
+        """Plans to delete an empty bucket.
+
+        DeleteBucket checks again that the bucket is empty, so objects written after planning are safe.
+        """
         if current.replication.consistency is Consistency.STRONG:
             raise strong_unsupported_error(name, "deleting the bucket")
         federation = self.view.federation()

@@ -25,7 +25,9 @@ POLL_SECONDS = 0.1
 
 
 async def restart_audit_log(context: FeatureContext, reason: str, by: str) -> None:
-    """Starts a new audit log, and waits until a signed root covers the record of the gap.
+    """Starts a new audit log, which records the loss of the old log.
+
+    Waits until a signed Merkle root covers that record.
 
     Raises SafetyRefused, Conflict or Unavailable.
     """

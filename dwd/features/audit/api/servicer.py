@@ -204,7 +204,10 @@ def _list_audited_operations() -> list[str]:
 
 
 def query_of(wanted: pb.AuditFilter, *, newest_first: bool = False) -> Query:
-    """Converts a filter to a query. Raises InvalidArgument for a typo, which must not look like an empty result."""
+    """Converts an API filter to a query.
+
+    Raises InvalidArgument for an invalid value, so that a typo does not look like an empty result.
+    """
     since, until = wanted.since_unix_ms, wanted.until_unix_ms
     if not 0 <= since < (until or UNIX_MS_MAX) <= UNIX_MS_MAX:
         raise InvalidArgument(
@@ -219,7 +222,7 @@ def query_of(wanted: pb.AuditFilter, *, newest_first: bool = False) -> Query:
 
 
 def page_message(page: Page) -> Work[pb.AuditPage]:
-    """Returns the page, or as much of it as fits into a message."""
+    """Converts a page of records to an API message. If not all records fit, the cursor points to the next record."""
     reply, size = pb.AuditPage(cursor=page.cursor), 0
     for count, record in enumerate(page.records, start=1):
         if size > PAGE_BYTES_MAX:

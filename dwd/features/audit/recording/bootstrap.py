@@ -46,7 +46,10 @@ class BootstrapState:
     former: tuple[FormerKey, ...] = ()
     restarts: int = 0
     note: bytes = b""
-    """The event that records a restart. Only batches that were in flight to the lost group can precede it."""
+    """The encoded audit event that records a restart of the audit log.
+
+    In the new log, only batches that were in flight to the lost group can precede this event.
+    """
 
 
 class BootstrapHost(Protocol):
@@ -102,7 +105,7 @@ class Bootstrapper:
 
 
 class Restart:
-    """Requests a new audit group with the same key."""
+    """Restarts a lost audit log by requesting a new Raft group. The signing key stays the same."""
 
     def __init__(self, *, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock

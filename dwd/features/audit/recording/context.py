@@ -36,7 +36,10 @@ class AuditContext:
         return cls(recorder=recorder, reader=reader, founder=founder, root_signer=root_signer, clock=clock)
 
     def record_corruption(self, group: GroupId, why: str) -> None:
-        """Records that the local replica of the audit log was wrong, because its repair leaves no other evidence."""
+        """Records an audit event saying that this node's audit log replica was corrupt.
+
+        Repairing the replica leaves no other evidence of the corruption.
+        """
         if group == AUDIT_GROUP:
             metrics.CHAIN_BREAKS.add()
             now_ms = self.clock.unix_ms()

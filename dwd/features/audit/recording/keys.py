@@ -36,7 +36,10 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 FORMER_KEYS_MAX = 100
 _KEY_BYTES = 32
 _TAG_MESSAGE = b"dwd audit vault 1\n"
-"""The first key's signature of this message is the secret for the archive's tags. Later keys store it too."""
+"""The first signing key signs this message to derive the secret that authenticates archive object names.
+
+Later keys store that secret, so it survives rotations.
+"""
 
 
 @frozen
@@ -48,7 +51,10 @@ class SigningKey:
     revision: int
 
     def verify_and_sign(self, root: Root) -> Root | None:
-        """Returns the root signed with this key, or None if its existing signature is not valid for its number."""
+        """Verifies a Merkle root's signature, and returns the root signed with this key.
+
+        Returns None unless the signature is from this key, or from a former key that was valid for the root's number.
+        """
         if root.is_signed_by(self.public):
             return root
         valid = (key.public for key in self.former if key.last_root is None or root.number <= key.last_root)
@@ -169,7 +175,10 @@ class RootSigner:
             await self._keys.record_last_root(key, (await self._replicas.head(fresh=True)).roots)
 
     async def _sign(self, head: TrailHead) -> None:
-        """Signs what two replicas agree on, so that one edited disk does not get a signature."""
+        """Signs the unsigned Merkle roots up to `head`.
+
+        Each root is confirmed by a second replica first, so that tampering with one disk does not earn a signature.
+        """
         for number in range(head.signed + 1, head.roots + 1):
             question = ListRoots(index_min=head.index, first=number, last=number)
             answer = await self._replicas.query_confirmed(

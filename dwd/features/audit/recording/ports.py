@@ -76,7 +76,7 @@ class AuditReader(Protocol):
         ...
 
     def tag_secret(self) -> bytes:
-        """Returns a secret of this audit log that no rotation changes."""
+        """Returns the secret that authenticates the names of archive objects. Key rotations do not change it."""
         ...
 
     async def rotate_key(self) -> None:
@@ -88,7 +88,7 @@ class AuditReader(Protocol):
         ...
 
     async def trim(self, root: int) -> None:
-        """Deletes the records that the signed roots up to this number cover. The caller keeps them elsewhere."""
+        """Deletes the records covered by the signed roots up to number `root`. The caller must have archived them."""
         ...
 
     def leads(self) -> bool:

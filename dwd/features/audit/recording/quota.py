@@ -40,7 +40,10 @@ def shortages(meta: MetaClient, clock: Clock) -> dict[str, Shortage]:
 
 
 class Quota:
-    """The worker that computes the limit on each node. `disk` blocks, and returns the free and total bytes."""
+    """The worker that decides, on each node, whose audited requests to refuse for lack of space.
+
+    `disk` is a blocking function that returns the free and total bytes of the data disk.
+    """
 
     name = "audit.quota"
     idle_seconds = 2.0
@@ -59,7 +62,7 @@ class Quota:
 
     @property
     def quiet_seconds(self) -> float:
-        """How long to sleep on an idle node. It has no request to refuse, and the first one wakes this worker."""
+        """How long to sleep on an idle node. Such a node has nothing to refuse, and any request wakes this worker."""
         return 0.0 if self._limit else QUIET_SECONDS
 
     async def work(self) -> Progress:
@@ -83,7 +86,10 @@ class Quota:
         return Progress.IDLE
 
     def _measure(self) -> AuditLogSize:
-        """Reads the replica only after it has changed. A node without a database has the size zero."""
+        """Returns the size of the local audit log replica, or zero if there is none.
+
+        The size is cached until the replica changes.
+        """
         if (position := self._meta.position(AUDIT_GROUP)) != self._position:
             self._size = AuditLogSize()
             with suppress(Unavailable):

@@ -158,7 +158,7 @@ class Reader:
 
 
 def _verify_roots(key: SigningKey, roots: tuple[Root, ...]) -> tuple[Root, ...]:
-    """Returns the roots before the first forged one."""
+    """Verifies the roots in order, and returns them signed with `key`. Stops before the first invalid signature."""
     return tuple(filter(None, takewhile(bool, map(key.verify_and_sign, roots))))
 
 

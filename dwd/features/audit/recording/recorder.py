@@ -47,7 +47,10 @@ RECORD_SECONDS = 5.0
 UNAVAILABLE_SECONDS = 1.0
 """How long `record` waits for an unavailable log to recover."""
 TICK_SECONDS = 0.05
-"""Either wait may end this much early, because a timer for each caller would cost more than encoding its event."""
+"""The timer resolution. The two timeouts above may end this much early.
+
+Callers share timers, because a timer for each caller would cost more than encoding its event.
+"""
 RETRY_SECONDS = 0.25
 SAVE_SECONDS = 0.5
 BATCHES_UNSAVED_MAX = 2
@@ -61,22 +64,26 @@ _log = structlog.get_logger("dwd.audit")
 class Appender(Protocol):
     """What the recorder needs of `MetaClient`."""
 
-    def has_trail(self) -> bool: ...
+    def has_trail(self) -> bool:
+        """Returns whether the audit log's Raft group exists."""
+        ...
 
     def random_id(self) -> int: ...
 
-    async def trail(self, command: AppendActs, *, deadline: float) -> Receipt: ...
+    async def trail(self, command: AppendActs, *, deadline: float) -> Receipt:
+        """Commits a batch of events to the audit log's Raft group."""
+        ...
 
 
 class _Waiting:
-    """The callers that wait for one batch. Those whose time is up in the same tick share a timer."""
+    """The callers that wait for one batch. Callers whose timeouts end in the same tick share a timer."""
 
     def __init__(self) -> None:
         self.count, self._done = 0, False
         self._alarms: dict[float, tuple[asyncio.Event, asyncio.TimerHandle]] = {}
 
     async def wait(self, seconds: float) -> bool:
-        """Returns whether the batch was delivered in time."""
+        """Waits up to `seconds`, and returns whether the batch was delivered."""
         loop = asyncio.get_running_loop()
         tick = (loop.time() + seconds) // TICK_SECONDS
         if tick not in self._alarms:
@@ -122,8 +129,8 @@ class Recorder:
         else:
             await self._update_marker(self._spool.mark_running)
         async with Tasks("audit", lambda _name, error: on_fatal(error)) as tasks:
-            sending = tasks.spawn(self._keep_sending(), name="send")
-            saving = tasks.spawn(self._keep_saving(), name="save")
+            sending = tasks.spawn(self._run_send_loop(), name="send")
+            saving = tasks.spawn(self._run_spool_loop(), name="save")
             try:
                 yield
             finally:
@@ -199,13 +206,13 @@ class Recorder:
         if not await waiting.wait(seconds):
             raise unavailable_error(exists=self._meta.has_trail())
 
-    async def _keep_sending(self) -> None:
+    async def _run_send_loop(self) -> None:
         batches = self._backlog.batches
         while True:
             while not batches:
                 await self._wait_for_wakeup(None)
             batch = batches[0]
-            await self._gather(batch)
+            await self._wait_for_more_events(batch)
             batch.closed, self._sending_since = True, self._clock.monotonic()
             await self._deliver(batch)
             self._backlog.pop()
@@ -215,7 +222,7 @@ class Recorder:
             if waiting is not None:
                 waiting.finish()
 
-    async def _gather(self, batch: Batch) -> None:
+    async def _wait_for_more_events(self, batch: Batch) -> None:
         """Keeps a batch open for more events until it is full, is awaited, or times out. A burst extends the wait."""
         age = min(max(0, self._clock.unix_ms() - batch.since_ms) / 1000, LINGER_SECONDS)
         began = self._clock.monotonic() - age
@@ -224,9 +231,9 @@ class Recorder:
             if left <= 0 or not await self._wait_for_wakeup(left):
                 return
         if self._in_burst and (waiting := self._waiting.get(batch)):
-            await self._gather_burst(batch, waiting, until=began + GATHER_SECONDS_MAX)
+            await self._wait_for_burst_end(batch, waiting, until=began + GATHER_SECONDS_MAX)
 
-    async def _gather_burst(self, batch: Batch, waiting: _Waiting, *, until: float) -> None:
+    async def _wait_for_burst_end(self, batch: Batch, waiting: _Waiting, *, until: float) -> None:
         """Waits while new callers keep arriving, because one commit costs as much as many requests.
 
         Each poll takes a whole turn of the event loop, so a busy node waits longer than an idle one.
@@ -238,7 +245,7 @@ class Recorder:
             quiet = quiet + 1 if waiting.count == callers else 0
 
     async def _wait_for_wakeup(self, seconds: float | None) -> bool:
-        """Returns whether something happened before the time was up."""
+        """Waits for a wakeup, and returns False if `seconds` pass first."""
         self._wakeup.clear()
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
@@ -286,7 +293,7 @@ class Recorder:
         self._lost += count
         metrics.LOST.add(count, reason=reason)
 
-    async def _keep_saving(self) -> None:
+    async def _run_spool_loop(self) -> None:
         batches = self._backlog.batches
         while not self._stopping.is_set():
             if not batches and not self._on_disk:
@@ -300,7 +307,10 @@ class Recorder:
         await self._save(write=True)
 
     async def _save(self, *, write: bool) -> None:
-        """Removes the files of batches that were sent, and writes those that wait. A failing disk stops nothing."""
+        """Removes the spool files of delivered batches. With `write`, also spools the batches that still wait.
+
+        Disk errors are logged, and do not stop recording.
+        """
         try:
             for batch in self._on_disk.difference(self._backlog.batches):
                 await asyncio.to_thread(self._spool.remove, batch)

@@ -43,7 +43,10 @@ _log = structlog.get_logger("dwd.audit")
 
 
 class Replicas:
-    """A client of the audit group. `suspect` makes a node scan its replica, and compare all replicas if it leads."""
+    """A client of the audit log's Raft group.
+
+    The `suspect` callback makes a node scan its replica. If that node leads the group, it also compares all replicas.
+    """
 
     def __init__(
         self,
@@ -67,7 +70,10 @@ class Replicas:
         return (await self._read_nearest_head(fresh=fresh))[1]
 
     async def longest_head(self, *, fresh: bool = False) -> TrailHead:
-        """Returns the longer of two replicas' heads, so that one whose end was cut off hides nothing."""
+        """Reads the log head from two replicas, and returns the head with more records.
+
+        A truncated replica therefore cannot hide records.
+        """
         nearest, head = await self._read_nearest_head(fresh=fresh)
         deadline = self._clock.monotonic() + ASK_SECONDS
         for node in self._list_holders():
@@ -90,7 +96,7 @@ class Replicas:
         answers: dict[NodeId, A] = {}
         failures: dict[NodeId, DwError] = {}
 
-        async def ask(node: NodeId, asked: StaleQuery[A]) -> None:
+        async def collect_answer(node: NodeId, asked: StaleQuery[A]) -> None:
             try:
                 answers[node] = await self._ask(node, asked, deadline)
             except DwError as error:
@@ -98,13 +104,13 @@ class Replicas:
 
         pair = list(islice(nodes, 2))
         await asyncio.gather(
-            *(ask(node, asked) for node, asked in zip(pair, (question, brief or question), strict=False))
+            *(collect_answer(node, asked) for node, asked in zip(pair, (question, brief or question), strict=False))
         )
         if len(answers) > 1 and len(set(map(gist, answers.values()))) == 1:
             return answers[pair[0]]
         for node in (*(second for second in pair[1:] if brief and second in answers), *nodes):
             answers.pop(node, None)
-            await ask(node, question)
+            await collect_answer(node, question)
             if node in answers and sum(gist(answer) == gist(answers[node]) for answer in answers.values()) > 1:
                 await self._report_if_corrupt(failures, differ=len(set(map(gist, answers.values()))) > 1)
                 return answers[node]
@@ -166,7 +172,7 @@ class Replicas:
         return await self._peers.answer(node, AUDIT_GROUP, question, deadline=until)
 
     def _list_holders(self) -> Iterator[NodeId]:
-        """Yields the nodes that are known to have the rows, and are not down. This one comes first."""
+        """Yields the live nodes that are known to have an audit log replica, starting with the local node."""
         if self._local.holds(AUDIT_GROUP):
             yield self._node
         topology = self._meta.view.topology()

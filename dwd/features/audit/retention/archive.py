@@ -53,15 +53,18 @@ class Branch:
 @frozen
 class ArchiveState:
     bucket: str = ""
-    """The name is drawn at random, so that no user can take it first."""
+    """The archive bucket's name. It is random, so that no user can create the bucket first."""
     sealed: int = 0
-    """All records up to this one are in segments."""
+    """The sequence number of the last record that is archived in a segment."""
     years: int = 0
     """The longest retention that was ever set."""
     hold: str = ""
     """The reason of a legal hold, while there is one."""
     relock_after: str | None = None
-    """Objects after this key may still be locked with the previous `years` and `hold`. None means that none is."""
+    """Objects after this key may still have locks based on the previous `years` and `hold`.
+
+    None means that all locks are up to date.
+    """
     expired: int = 0
     """The segments up to this record were deleted after their retention."""
     recoveries: int = 0
@@ -88,7 +91,7 @@ class Archive:
         return next((record.value for record in self._records.read_local(self._meta.view)), ArchiveState())
 
     async def current(self) -> ArchiveState:
-        """Returns the state as it is now."""
+        """Reads the up-to-date archive state from the control group."""
         record = await self._records.find(_NAME)
         return record.value if record else ArchiveState()
 
@@ -97,7 +100,7 @@ class Archive:
         return entry.lock.hold or self._meta.view.classification(entry.bucket).has_retention_or_hold
 
     def years(self) -> int:
-        """Returns the retention. Lowering the setting outside the API does not shorten it."""
+        """Returns the retention period in years. Lowering the setting outside the API does not shorten the period."""
         return max(self.state().years, RETENTION_YEARS.of(self._meta.view.topology()))
 
     async def open(self) -> Kept[ArchiveState]:
@@ -113,7 +116,10 @@ class Archive:
         return record
 
     async def record_archived(self, before: ArchiveState, last: int) -> int:
-        """Notes that a segment ends at this record. Returns the last archived record: another node may be ahead."""
+        """Records that the log is archived up to sequence number `last`.
+
+        Returns the last archived sequence number, which is higher if another node is ahead.
+        """
 
         def advance(old: ArchiveState | None) -> ArchiveState:
             old = old or ArchiveState()
@@ -128,7 +134,7 @@ class Archive:
         await self._change(kept, replace(new, branches=(*old.branches, branch)))
 
     async def delete(self, entry: ObjectInfo, expired: int) -> None:
-        """Deletes an object whose lock has ended, and with it the records up to `expired`. Raises Conflict."""
+        """Deletes an object whose lock has ended, and marks the records up to `expired` as deleted. Raises Conflict."""
         record = await self.open()
         if record.value.hold or record.value.relock_after is not None:
             raise Conflict("audit.locks_changed", "the locks on the audit archive were changed concurrently")
@@ -136,7 +142,10 @@ class Archive:
         await self._objects.delete_version(TRANSFER, entry.bucket, entry.key, entry.version, deadline=self._deadline())
 
     async def set_hold(self, reason: str) -> ArchiveState:
-        """Sets a legal hold on all present and future objects. An empty reason releases it. `relock` applies it."""
+        """Records a legal hold on all present and future archive objects, or releases the hold if `reason` is empty.
+
+        `relock` later applies the change to the existing objects.
+        """
 
         def apply_hold(old: ArchiveState | None) -> ArchiveState:
             old = old or ArchiveState()

@@ -70,19 +70,22 @@ class Archiver:
         elif await self._is_due(head, state.sealed):
             await self.archive_segment(head.rooted)
         elif root := await self._find_trimmable_root(head, state.sealed):
-            await self._require_sealed(root)
+            await self._verify_archived(root)
             await self._reader.trim(root.number)
         elif not (state.bucket and await self._expiry.step(head)):
             return Progress.IDLE
         return Progress.BUSY
 
     async def archive_segment(self, through: int) -> int:
-        """Archives the next segment, up to `through` at most, on any node. Returns the last archived record."""
+        """Archives the next segment, ending at record `through` or earlier. Any node may call this.
+
+        Returns the sequence number of the last archived record.
+        """
         while self._reconciler.is_due(state := (await self._archive.open()).value):
             await self._reconciler.step()
         if state.sealed >= through:
             return state.sealed
-        records = await self._next_records(state.sealed + 1, through)
+        records = await self._read_segment_records(state.sealed + 1, through)
         first, last = records[0].sequence, records[-1].sequence
         key = await self._reader.public_key()
         content = b"".join(
@@ -106,7 +109,7 @@ class Archiver:
         (oldest,) = await self._reader.read(sealed + 1, 1)
         return stamp_ms(oldest.stamp) + 1000 * SEAL_AFTER.of(self._view.topology()) <= self._clock.unix_ms()
 
-    async def _next_records(self, first: int, through: int) -> list[Record]:
+    async def _read_segment_records(self, first: int, through: int) -> list[Record]:
         records, size = [], 0
         async with aclosing(
             self._history.pages(first, min(through, first + segments.SEGMENT_RECORDS_MAX - 1))
@@ -127,7 +130,7 @@ class Archiver:
         needed = await self._needed_from() if self._needed_from else None
         return root if needed is None or root.last < needed else None
 
-    async def _require_sealed(self, root: Root) -> None:
+    async def _verify_archived(self, root: Root) -> None:
         tree = Tree()
         while root.first + tree.size <= root.last:
             for record in await self._history.sealed(root.first + tree.size, root.last):
@@ -221,7 +224,7 @@ class Reconciler:
         self._history, self._archive, self._audit, self._clock = history, archive, audit, clock
         self._recoveries = recoveries
         self._compared = (0, 0)
-        """A number of recoveries, and the last record that was found equal after them."""
+        """The comparison's progress: the recovery count it applies to, and the last record that matched the archive."""
 
     def is_due(self, state: ArchiveState) -> bool:
         return state.recoveries < self._recoveries()

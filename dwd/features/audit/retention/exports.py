@@ -24,7 +24,7 @@ from dwd.features.audit.retention.segments import PIECE_RECORDS
 from dwd.runtime.turns import run_in_steps
 
 Pages = AsyncGenerator[Sequence[Record], None]
-"""No page is empty."""
+"""A stream of pages of records. No page is empty."""
 
 
 class Form(StrEnum):
@@ -35,7 +35,10 @@ class Form(StrEnum):
 
 @frozen
 class Piece:
-    """The next bytes of an export, which has passed `done` of `total` sequence numbers. 0 means no progress update."""
+    """One chunk of an export.
+
+    The export has covered `done` of `total` sequence numbers. A value of 0 means no progress update.
+    """
 
     data: bytes
     records: int = 0
@@ -72,7 +75,11 @@ async def export(history: FullLog, query: Query, form: Form = Form.JSONL) -> Asy
 async def export_signed(
     history: FullLog, pages: Pages, first: int, last: int, selection: str = ""
 ) -> AsyncGenerator[Piece, None]:
-    """Yields the JSON Lines of these pages. Unless they are a selection, each root follows its last record."""
+    """Yields a signed JSON Lines export of the pages.
+
+    `selection` describes the filter, if any. In an unfiltered export, each Merkle root follows the last record it
+    covers.
+    """
     reader, header = history.reader, lines.header_line(history.cluster, first, last, selection).encode()
     digest = sha256(header)
     yield Piece(data=header, total=last - first + 1)
@@ -117,7 +124,10 @@ async def _select_pages(history: FullLog, query: Query, cursor: int, last: int) 
 
 
 async def _find_span(history: FullLog, query: Query, head: Head) -> tuple[int, int]:
-    """Returns the first and the last record of the query's period. The first is the greater if it has none."""
+    """Returns the first and last sequence numbers in the query's period.
+
+    If the period has no records, the first number is greater than the last.
+    """
     period = Query(since_ms=query.since_ms, until_ms=query.until_ms)
     if not (query.since_ms or query.until_ms):
         return await history.first(), head.last

@@ -43,7 +43,7 @@ class FullLog:
             return await self.reader.head(), True
 
     async def first(self) -> int:
-        """Returns the oldest record that is kept. Segments before it were deleted after their retention."""
+        """Returns the sequence number of the oldest retained record. Earlier segments have expired and were deleted."""
         first = (await self.reader.head()).first
         if first > 1:
             async with aclosing(list_segments(self._archive, 1)) as segments:
@@ -56,7 +56,7 @@ class FullLog:
         return first
 
     async def pages(self, first: int, last: int) -> AsyncGenerator[Sequence[Record], None]:
-        """Yields these records in order. No page is empty."""
+        """Yields the records from `first` to `last` in order, as nonempty pages."""
         while first <= last:
             try:
                 page: Sequence[Record] = await self.reader.read(first, min(PAGE_RECORDS, last - first + 1))
@@ -72,7 +72,7 @@ class FullLog:
     async def sealed(self, first: int, last: int) -> list[Record]:
         """Returns archived records from `first` to `last`, or to the end of the segment that contains `first`."""
         async with aclosing(self._list_segments(first, first)) as segments:
-            return await self._open(await anext(segments), first, last)
+            return await self._read_segment(await anext(segments), first, last)
 
     async def query(self, query: Query, *, cursor: int = 0, limit: int = PAGE_RECORDS) -> Page:
         """Runs a query as `AuditReader.query` does."""
@@ -88,14 +88,17 @@ class FullLog:
     async def _query_page(self, query: Query, cursor: int, limit: int) -> Page:
         hot = (await self.reader.head()).first
         if hot > 1 and (0 < cursor < hot or not (cursor or query.newest_first)):
-            return await self._search_sealed(query, cursor, hot - 1, limit)
+            return await self._search_archive(query, cursor, hot - 1, limit)
         page = await self.reader.query(query, cursor=cursor, limit=limit)
         if (await self.reader.head()).first != hot:  # records were trimmed meanwhile, and the page may lack them
             return await self._query_page(query, cursor, limit)
         return replace(page, cursor=page.cursor or hot - 1) if query.newest_first else page
 
-    async def _search_sealed(self, query: Query, cursor: int, trimmed: int, limit: int) -> Page:
-        """Searches the nearest segment whose times fit, within one window."""
+    async def _search_archive(self, query: Query, cursor: int, trimmed: int, limit: int) -> Page:
+        """Searches one archived segment: the nearest to `cursor` whose time range overlaps the query's.
+
+        Only segments within WINDOW_RECORDS of the cursor are considered.
+        """
         oldest = await self.first()
         if query.newest_first:
             first, last = max(oldest, cursor - WINDOW_RECORDS), cursor
@@ -107,7 +110,7 @@ class FullLog:
         if fitting:
             segment = fitting[-1] if query.newest_first else fitting[0]
             first, last = max(first, segment.first), min(last, segment.last)
-            tested = ((record, query.selects(record.act)) for record in await self._open(segment, first, last))
+            tested = ((record, query.selects(record.act)) for record in await self._read_segment(segment, first, last))
             matches = [record for record, selected in await run_in_steps(collect(tested, PIECE_RECORDS)) if selected]
         if query.newest_first:
             matches.reverse()
@@ -117,7 +120,7 @@ class FullLog:
         )
 
     async def _list_segments(self, first: int, last: int) -> AsyncGenerator[Segment, None]:
-        """Yields segments that together hold all these records."""
+        """Yields segments that together hold the records from `first` to `last`. Raises Corrupt at a gap."""
         async with aclosing(list_segments(self._archive, first)) as segments:
             while first <= last:
                 segment = await anext(segments, None)
@@ -126,7 +129,7 @@ class FullLog:
                 yield segment
                 first = segment.last + 1
 
-    async def _open(self, segment: Segment, first: int, last: int) -> list[Record]:
+    async def _read_segment(self, segment: Segment, first: int, last: int) -> list[Record]:
         records = await records_of(self._archive, segment, self.reader)
         return records[first - segment.first : min(last, segment.last) - segment.first + 1]
 

@@ -14,7 +14,10 @@ from dwd.net.middleware.request import Effect, Request
 
 _START_JOB, _SET_QUOTA = "Jobs/StartJob", "Lifecycle/SetQuota"
 _JOBS_ON_CONTENTS = frozenset({"bucket.copy", "bucket.empty", "bucket.import", "bucket.mirror", "object.delete"})
-"""Other job kinds only maintain a bucket, and operators need them to remove a node."""
+"""The job kinds that access a bucket's contents.
+
+Other kinds only maintain a bucket. They stay allowed, because operators need them to remove a node.
+"""
 
 
 def guard_audit_archive(view: ControlView, request: Request) -> None:

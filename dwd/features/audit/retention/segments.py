@@ -72,7 +72,7 @@ def folders(state: ArchiveState) -> list[Folder]:
 
 
 async def store(archive: Archive, state: ArchiveState, records: Sequence[Record], content: bytes) -> Segment:
-    """Stores the export of these records."""
+    """Stores `content`, the signed export of `records`, as a new segment."""
     times = await run_in_steps(collect((split_event(record.body)[0] for record in records), PIECE_RECORDS))
     prefix = folders(state)[-1].prefix
     stem = f"{prefix}{zero_padded_name(records[-1].sequence)}-{records[0].sequence}-{min(times)}-{max(times)}"

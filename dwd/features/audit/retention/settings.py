@@ -12,7 +12,7 @@ from dwd.base.validation.rules import length, pattern_rule
 YEARS_MIN = 6
 
 
-def _cannot_be_shortened(values: Values) -> str:
+def _describe_retention_risk(values: Values) -> str:
     years = values[RETENTION_YEARS]
     return (
         f"The audit log cannot be deleted for {years} years, and this period cannot be shortened."
@@ -29,7 +29,7 @@ RETENTION_YEARS: Setting[int] = Setting(
         "How long archived audit log segments are locked. Raising it extends the locks on all segments. It cannot "
         "be lowered."
     ),
-    danger=_cannot_be_shortened,
+    danger=_describe_retention_risk,
 )
 SEAL_AFTER = Setting(
     name="audit.seal_after",

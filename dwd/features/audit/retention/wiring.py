@@ -29,7 +29,10 @@ from dwd.runtime import lazy
 
 
 class RetentionContext:
-    """The retention components. `Archiver` is a worker. `Reconciler` explains `recoveries`."""
+    """Builds the components that archive the audit log, including the `Archiver` worker.
+
+    `recoveries` returns the number of cluster recoveries plus audit log restarts.
+    """
 
     def __init__(
         self,
@@ -63,12 +66,12 @@ class RetentionContext:
 def retention_context(context: FeatureContext) -> RetentionContext:
     restart = Restart(meta=context.meta, clock=context.clock)
 
-    def recoveries() -> int:
+    def count_recoveries() -> int:
         if context.meta.version(CONTROL_GROUP) < RENEWAL_VERSION:
             return 0
         return len(recovery_records(context.meta.view.topology())) + restart.count()
 
-    async def needed_from() -> int | None:
+    async def find_oldest_needed() -> int | None:
         """Returns the oldest record that must not be trimmed, if any.
 
         The SIEM exporters of 1.1 cannot read archived segments, so their records stay while such an exporter may run.
@@ -85,8 +88,8 @@ def retention_context(context: FeatureContext) -> RetentionContext:
         meta=context.meta,
         objects=ObjectService(replace(context.regions.objects, screen=None)),  # no rule on data may stop the sealing
         clock=context.clock,
-        recoveries=recoveries,
-        needed_from=needed_from,
+        recoveries=count_recoveries,
+        needed_from=find_oldest_needed,
     )
 
 
@@ -95,7 +98,7 @@ def workers(context: FeatureContext) -> tuple[Archiver]:
 
 
 def check_retention(context: FeatureContext, proposal: Proposal) -> None:
-    """Refuses a shorter retention, also one that comes from returning to the default."""
+    """Rejects a settings change that shortens the audit log's retention, including a reset to the default."""
     if RETENTION_YEARS.name not in proposal.edits:
         return
     if Values(proposal.after, CLUSTER)[RETENTION_YEARS] < (years := retention_context(context).archive.years()):

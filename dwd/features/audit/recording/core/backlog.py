@@ -23,7 +23,7 @@ BATCH_BYTES = 256 * KIB
 """A batch closes when it reaches this size."""
 HELD_BYTES_MAX = 8 * MIB
 BACKLOG_BYTES_MAX = 256 * MIB
-"""The first limit is for memory alone, the second for memory and disk."""
+"""HELD_BYTES_MAX limits the events in memory. BACKLOG_BYTES_MAX limits those in memory and on disk together."""
 LOST_ACTION = "audit:ActsLost"
 
 
@@ -53,7 +53,7 @@ class Backlog:
         self._number = self._size = self._held = 0
 
     def adopt(self, batches: Iterable[Batch]) -> None:
-        """Takes in the batches that earlier runs left on disk. Call it first."""
+        """Adds the batches that earlier runs left on disk. Call this before adding any events."""
         for batch in batches:
             self.batches.append(batch)
             self.count += batch.count
@@ -63,14 +63,14 @@ class Backlog:
         """Adds an event and returns its batch, or None if the backlog is full."""
         if self._size >= self._bytes_max or self._held >= HELD_BYTES_MAX:
             return None
-        batch = self._open(for_losses=False)
+        batch = self._ensure_open_batch(for_losses=False)
         self._append(batch, event)
         batch.closed = batch.size >= BATCH_BYTES
         return batch
 
     def count_lost_event(self) -> None:
         """Counts an event that did not fit."""
-        batch = self._open(for_losses=True)
+        batch = self._ensure_open_batch(for_losses=True)
         batch.lost += 1
         self._subtract_from_totals(batch)
         batch.acts, batch.count, batch.size = [], 0, 0
@@ -86,7 +86,7 @@ class Backlog:
         """Forgets the oldest batch."""
         self._subtract_from_totals(self.batches.popleft())
 
-    def _open(self, *, for_losses: bool) -> Batch:
+    def _ensure_open_batch(self, *, for_losses: bool) -> Batch:
         if self.batches:
             newest = self.batches[-1]
             if not newest.closed and bool(newest.lost) == for_losses:

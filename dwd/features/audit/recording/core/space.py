@@ -23,7 +23,7 @@ class Limit(IntEnum):
 
 @frozen
 class Usage:
-    """The bytes of one node's replica, and of the file system below it."""
+    """The size of one node's audit log replica, and the free and total space of its file system, in bytes."""
 
     used: int
     free: int
@@ -42,7 +42,10 @@ class Shortage:
 
 
 def check_usage(usage: Usage, quota: int | None) -> tuple[Limit, str]:
-    """Returns the limit and its reason. Without a quota the audit log may take half of the file system."""
+    """Returns whose audited requests must be refused for lack of space, and why.
+
+    Without a quota, the audit log may use half of the file system.
+    """
     quota, reserve = quota or usage.total // 2, reserve_of(usage.total)
     if usage.used >= quota:
         return Limit.EVERYBODY, f"the audit log has reached its quota of {format_bytes(quota)}"
@@ -57,7 +60,10 @@ def check_usage(usage: Usage, quota: int | None) -> tuple[Limit, str]:
 
 
 def limit_of(shortages: Sequence[Shortage]) -> Limit:
-    """Returns the cluster's limit. Authenticated callers are served while only a minority of voters is full."""
+    """Returns whose audited requests the cluster refuses, given the voters' space shortages.
+
+    Authenticated callers are still served while only a minority of voters is full.
+    """
     full = [shortage for shortage in shortages if shortage.limit >= Limit.EVERYBODY]
     if full and 2 * len(full) >= max(shortage.voters for shortage in full):
         return Limit.EVERYBODY

@@ -12,9 +12,9 @@ _DELETING = frozenset({"bucket.empty", "class.dispose", "object.delete"})
 
 
 def record_job_first(middleware: Middleware, request: Request) -> Awaitable[None] | None:
-    """Makes the start of a job durable in the audit log before it reads, writes or deletes in a strict bucket.
+    """Durably records a job's start before the job reads, writes or deletes in a bucket with strict auditing.
 
-    That is the only record of those accesses. Raises Unavailable audit.unavailable.
+    This start event is the only record of the job's accesses. Raises Unavailable audit.unavailable.
     """
     if request.action != "Jobs/StartJob" or middleware.witness is None:
         return None
@@ -28,7 +28,10 @@ def record_job_first(middleware: Middleware, request: Request) -> Awaitable[None
 
 
 def job_accesses(kind: str, arguments: Mapping[str, str]) -> Iterator[tuple[Effect, str, str]]:
-    """Yields the effect, bucket and prefix of each access that a job makes for its user. A restore needs no grant."""
+    """Yields the effect, bucket and prefix of each access that a job makes on its user's behalf.
+
+    Restore jobs yield nothing, because they need no access grant.
+    """
     if kind == "bucket.copy":
         for effect, end in ((Effect.READ, "from"), (Effect.WRITE, "to")):
             bucket, _, prefix = arguments.get(end, "").partition("/")

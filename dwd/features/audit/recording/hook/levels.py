@@ -32,6 +32,7 @@ class Levels:
         self._known: dict[str, Audit] = {}
 
     def of(self, stored: Stored, bucket: str) -> Audit:
+        """Returns the bucket's audit level under the `stored` settings. HIPAA and PCI force the strict level."""
         if stored is not self._stored or len(self._known) >= BUCKETS_KEPT_MAX:
             self._stored, self._known = stored, {}
         if (level := self._known.get(bucket)) is None:

@@ -28,7 +28,11 @@ from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.worker import Progress
 
 CLAIM_CHARACTERS_MAX = 32
-"""Ids of keys and tokens are shorter than this, and their secrets are longer. Users sometimes swap the two."""
+"""The longest credential ID that is recorded.
+
+IDs of keys and tokens are shorter than this, and their secrets are longer. Users sometimes swap the two, and the limit
+keeps such a secret out of the log.
+"""
 NAME_CHARACTERS_MAX = 1_024
 NAMES = ("action", "credential", "certificate", "bucket", "target")
 KINDS = {
@@ -48,7 +52,10 @@ SINGLES_MAX = 1_000
 SOURCES_MAX = 1_024
 STRANGERS_BYTES_MAX = MIB
 STRANGERS_BYTES_A_PERIOD = 16 * KIB
-"""How much the byte budget for anonymous refusals refills per period. It is small, as records last for years."""
+"""How much the byte budget for anonymous refusals refills per period.
+
+The amount is small, because records are kept for years.
+"""
 
 Source = tuple[str, str, str, str]
 """The API, the caller, the address and the error code."""
@@ -57,10 +64,13 @@ RECORD_WAIT_SECONDS = 1.0
 REFUSALS_SECONDS = 60.0
 KEY_USE_SECONDS = 3_600.0
 KEY_USES_MAX = 16_384
-"""A new period starts when there are more pairs of key and address than this."""
+"""The most (key, address) pairs remembered as already recorded. At this limit, all pairs are forgotten."""
 IN_VAIN_MAX = 1_000
 STRANGERS_IN_VAIN_MAX = 20
-"""Limits per period on changes that are announced and then refused: for one caller, and for all anonymous ones."""
+"""Limits, per period, the changes that are recorded as begun and then refused.
+
+IN_VAIN_MAX applies to each caller, and STRANGERS_IN_VAIN_MAX to all anonymous callers together.
+"""
 WHILE_FULL_MAX = 20
 """While the log is full, a caller may make this many queries and changes to bucket rules in a period."""
 _NEEDS = {Effect.WRITE: Audit.WRITES, Effect.DELETE: Audit.WRITES, Effect.READ: Audit.ALL, Effect.LIST: Audit.ALL}
@@ -78,7 +88,8 @@ _FAILED_CLOSED = counter(
 class RequestAuditor:
     """Implements the middleware's audit hook.
 
-    `require_space` is a quota, `observe` an observer, and `work` ends periods.
+    The middleware calls `require_space` as a quota check, and `observe` as a request observer. The worker method `work`
+    ends the periods over which refusals and key uses are counted.
     """
 
     name = "audit.witness"
@@ -95,7 +106,7 @@ class RequestAuditor:
         self._audit, self._clock, self._refused = audit, clock, refused
         self._while_full = Counter[str]()
         self._known, self._anonymous = RefusalCounts(), RefusalCounts(STRANGERS_BYTES_MAX)
-        """They are separate, so that anonymous callers cannot displace the refusals of known callers."""
+        """Refusals are counted separately, so that anonymous callers cannot crowd out those of known callers."""
         self._refused_after_begin = Counter[str]()
         self._uses: set[tuple[str, str]] = set()
         self._refusals_since = self._uses_since = clock.monotonic()
@@ -124,6 +135,10 @@ class RequestAuditor:
         request.begun = True
 
     async def conclude(self, request: Request) -> None:
+        """Records a request's outcome before its response is sent.
+
+        Under strict auditing, raises Unavailable if the record cannot be made durable.
+        """
         if _is_coalesced(request) or request.begun or request.effect is Effect.LOOK:
             return
         if request.audit is Audit.STRICT:
@@ -140,11 +155,11 @@ class RequestAuditor:
             # Anybody may hold a presigned URL, so its addresses are not the key's.
             use = request.credential or request.certificate, "" if request.presigned else request.address
             if use not in self._uses and not request.unproven:
-                self._note_use(request, use)
+                self._record_key_use(request, use)
         if not (request.refused or _needs_record(request)):
             return
         if _is_coalesced(request):
-            self._note_refusal(request)
+            self._record_refusal(request)
         elif not request.recorded:
             self._audit.note(event_of(request, outcome_of(request), self._clock.unix_ms()))
 
@@ -157,7 +172,7 @@ class RequestAuditor:
         return Progress.IDLE
 
     def close_period(self) -> None:
-        """Records the counts of refusals. The node calls it once more when it stops."""
+        """Records the refusal counts and starts a new counting period. The node also calls this when it stops."""
         self._refusals_since = self._clock.monotonic()
         self._refused_after_begin.clear()
         self._while_full.clear()
@@ -180,14 +195,14 @@ class RequestAuditor:
             hint="retry later; run `dwctl doctor` to find the cause",
         )
 
-    def _note_use(self, request: Request, use: tuple[str, str]) -> None:
+    def _record_key_use(self, request: Request, use: tuple[str, str]) -> None:
         if len(self._uses) >= KEY_USES_MAX:
             self._uses.clear()
         self._uses.add(use)
         event = event_of(request.create_sibling(request.action, request.effect), Outcome.OK, self._clock.unix_ms())
         self._audit.note(replace(event, kind=Kind.KEY_USE, action=f"{request.door}:UseKey"))
 
-    def _note_refusal(self, request: Request) -> None:
+    def _record_refusal(self, request: Request) -> None:
         if request.begun:
             self._refused_after_begin[request.who] += 1
             self._audit.note(event_of(request, outcome_of(request), self._clock.unix_ms()))
@@ -198,7 +213,9 @@ class RequestAuditor:
 
 
 def _is_coalesced(request: Request) -> bool:
-    """Returns whether the request is counted as a refusal. Anonymous failures are, because anybody can cause them.
+    """Returns whether the request is a refusal that may be merged into a summary count.
+
+    Failed anonymous requests count as refusals, because anybody can cause them.
 
     A query that was refused after it had read something may have returned rows, so it keeps its own record.
     """
@@ -234,7 +251,10 @@ class RefusalCounts:
         self._singles = 0
 
     def add(self, request: Request, at_ms: int, *, brief: bool = False) -> AuditEvent | None:
-        """Returns the event to record, unless the refusal was only counted. A `brief` one is always only counted."""
+        """Adds a refused request. Returns its own audit event, or None if it only goes into a summary count.
+
+        With `brief`, the refusal always goes only into the count.
+        """
         source: Source = (request.door, request.who, request.address, request.code)
         crowded = len(self._sources) >= SOURCES_MAX or self._bytes_left <= 0
         nameless = (brief and is_anonymous(request)) or (crowded and source not in self._sources)
@@ -260,7 +280,7 @@ class RefusalCounts:
         return None
 
     def close(self) -> list[AuditEvent]:
-        """Returns a record for each count, and begins the next period."""
+        """Returns a summary event for each source of counted refusals, and begins the next period."""
         tallies, self._sources, self._singles = self._sources.values(), {}, 0
         self._bytes_left = min(self._bytes_max, max(0, self._bytes_left) + STRANGERS_BYTES_A_PERIOD)
         return [
@@ -309,7 +329,7 @@ def event_of(request: Request, outcome: Outcome, at_ms: int) -> AuditEvent:
 
 
 def names_of(request: Request) -> tuple[str, str, str, str, str]:
-    """Returns the fields NAMES of the request's audit event."""
+    """Returns the request's action, credential, certificate, bucket and target, as its audit event records them."""
     return (
         action_of(request),
         request.credential if len(request.credential) <= CLAIM_CHARACTERS_MAX else "",

@@ -31,14 +31,14 @@ class AnchorRow:
     """The certificates (PEM) that time stamps must chain to."""
     added_ms: int = 0
     anchored: int = 0
-    """The number of the newest root that the anchor took."""
+    """The number of the newest root that the anchor accepted."""
     anchored_ms: int = 0
     error: str = ""
     """Why the last try failed."""
     restarts: int = 0
     """The audit log's restart count. The anchor stores each restart's roots separately."""
     years: int = YEARS_MIN
-    """The lock period of the roots on a remote. It applies to all of them once `relock_at` is None."""
+    """The lock period of the roots on a remote. Once `relock_at` is None, every stored root has this period."""
     relock_at: Position | None = None
 
 
@@ -63,5 +63,8 @@ def file_stem(root: Root) -> str:
 
 
 def log_name(name: str, restarts: int) -> str:
-    """Returns the name under which an anchor keeps roots. Each restart begins with root 1 again, so it has its own."""
+    """Returns the name under which an anchor stores this log's roots.
+
+    Root numbers begin at 1 again after a restart of the audit log, so each restart gets its own name.
+    """
     return f"{name}.{restarts}" if restarts else name

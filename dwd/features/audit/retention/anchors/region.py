@@ -34,7 +34,7 @@ class AnchoredRoot:
 
 @frozen
 class AnchorRoots(Ask[AnchoredRoot]):
-    """Submits consecutive roots as JSON. Without any, it only queries the stored root."""
+    """A request that submits consecutive roots as JSON. With no roots, it only queries the stored root."""
 
     roots: tuple[bytes, ...] = ()
     restarts: int = 0
@@ -42,7 +42,7 @@ class AnchorRoots(Ask[AnchoredRoot]):
 
 @frozen
 class RegionAnchor:
-    """Implements `Anchor`."""
+    """An `Anchor` that stores the newest root in another region."""
 
     name: str
     view: ControlView
@@ -52,18 +52,18 @@ class RegionAnchor:
     restarts: int = 0
 
     async def deposit(self, root: Root) -> None:
-        held = await self._offer(())
+        held = await self._submit_roots(())
         while held.number < root.number:
             count = min(ROOTS_A_REQUEST, root.number - held.number)
-            held = await self._offer(await self.reader.roots(held.number + 1, count) if held.number else (root,))
+            held = await self._submit_roots(await self.reader.roots(held.number + 1, count) if held.number else (root,))
         if [local.digest for local in await self.reader.roots(held.number, 1)] != [held.digest]:
             raise _make_fork_error(held.number)
 
     async def held(self) -> AsyncGenerator[tuple[int, bytes], None]:
-        if (held := await self._offer(())).number:
+        if (held := await self._submit_roots(())).number:
             yield held.number, held.digest
 
-    async def _offer(self, roots: tuple[Root, ...]) -> AnchoredRoot:
+    async def _submit_roots(self, roots: tuple[Root, ...]) -> AnchoredRoot:
         federation = self.view.federation()
         region = next((peer for peer in federation.others() if peer.name == self.name), None) if federation else None
         if region is None:
@@ -77,7 +77,7 @@ def serve_anchor_requests(links: Links, meta: MetaClient, clock: Clock) -> None:
     """Lets the other regions use this one as an anchor."""
     records = Records("audit.foreign_root", AnchoredRoot, meta=meta, clock=clock)
 
-    async def answer(asker: Region, request: AnchorRoots) -> AnchoredRoot:
+    async def handle_request(asker: Region, request: AnchorRoots) -> AnchoredRoot:
         name = log_name(asker.cluster, request.restarts)
         if request.roots:
             offered = [from_json(Root, encoded) for encoded in request.roots[:ROOTS_A_REQUEST]]
@@ -85,7 +85,7 @@ def serve_anchor_requests(links: Links, meta: MetaClient, clock: Clock) -> None:
         record = await records.find(name)
         return record.value if record else AnchoredRoot()
 
-    links.serve(AnchorRoots, answer)
+    links.serve(AnchorRoots, handle_request)
 
 
 def _extend_chain(held: AnchoredRoot, offered: list[Root]) -> AnchoredRoot:

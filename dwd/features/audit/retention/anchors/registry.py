@@ -70,7 +70,10 @@ class Anchors:
         return tuple(map(self._reset_if_restarted, self._records.read_local(self._view)))
 
     async def add(self, name: str, row: AnchorRow) -> AnchorRow:
-        """Adds the anchor once it has accepted a root. Raises InvalidArgument, AlreadyExists, or its own errors."""
+        """Sends a root to a new anchor, and stores the anchor if it accepts the root.
+
+        Raises InvalidArgument, AlreadyExists, or any error from the anchor.
+        """
         ANCHOR_NAME.check(name)
         if len(row.place) > PLACE_CHARACTERS_MAX or len(row.authority) > AUTHORITY_BYTES_MAX:
             raise InvalidArgument("audit.anchor_place", "the anchor's location or certificates are too long")
@@ -96,7 +99,10 @@ class Anchors:
             raise NotFound("audit.no_such_anchor", f"anchor {name} not found", hint="see `dwctl audit status`")
 
     async def list_anchored_roots(self, kept: Kept[AnchorRow]) -> AsyncGenerator[tuple[int, bytes], None]:
-        """Yields as `Anchor.held` does. Raises Corrupt if the anchor has lost the newest root that it took."""
+        """Yields the number and digest of each root that the anchor stores.
+
+        Raises Corrupt if the anchor has lost the newest root that it accepted.
+        """
         newest = 0
         async with aclosing(self._opened(kept.name, kept.value).held()) as held:
             async for number, digest in held:
@@ -117,10 +123,10 @@ class Anchors:
             (root,) = await self._reader.roots((await self._reader.head()).roots, 1)
             await asyncio.gather(*(self._catch_up(record, root) for record in late))
         remotes = (record for record in anchors if record.value.kind is AnchorKind.REMOTE and record not in late)
-        await asyncio.gather(*map(self._relock, remotes))
+        await asyncio.gather(*map(self._extend_locks, remotes))
         return Progress.IDLE
 
-    async def _relock(self, record: Kept[AnchorRow]) -> None:
+    async def _extend_locks(self, record: Kept[AnchorRow]) -> None:
         """Applies a longer retention to the roots on a remote, for at most CALL_SECONDS."""
         row, anchor = record.value, self._opened(record.name, record.value)
         if (years := self._years()) > row.years:
@@ -139,7 +145,10 @@ class Anchors:
         await self._save(record, row)
 
     def _reset_if_restarted(self, record: Kept[AnchorRow]) -> Kept[AnchorRow]:
-        """Returns the row for the current audit log. After a restart the anchor has none of its roots yet."""
+        """Returns the anchor's record, with its progress reset if the audit log has been restarted since.
+
+        The anchor has no roots of the new log yet.
+        """
         if (restarts := self._restart.count()) <= record.value.restarts:
             return record
         return replace(record, value=replace(record.value, anchored=0, anchored_ms=0, restarts=restarts))

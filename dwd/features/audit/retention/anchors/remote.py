@@ -26,7 +26,10 @@ RELOCK_PAGE = 20
 
 @frozen
 class RemoteAnchor:
-    """Implements `Anchor`. `locked_until` returns the end of the lock on an object that is written now."""
+    """An `Anchor` that stores roots as locked objects on another S3 server.
+
+    `locked_until` returns the lock expiry, in Unix milliseconds, for an object that is written now.
+    """
 
     place: str
     cluster: ClusterId
@@ -51,7 +54,10 @@ class RemoteAnchor:
                     yield read_anchor(key)
 
     async def relock(self, years: int, position: Position) -> Position | None:
-        """Extends the locks on a page of roots, including those from before a restart. Returns any next position."""
+        """Extends the object locks on one page of roots, including roots from before an audit log restart.
+
+        Returns the position of the next page, or None at the end.
+        """
         bucket, folder = await replace(self, restarts=0)._open()  # noqa: SLF001 - of the same class
         versions, position = await bucket.versions(folder.removesuffix("/"), position, RELOCK_PAGE)
         for item in versions:

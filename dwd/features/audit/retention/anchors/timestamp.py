@@ -1,4 +1,6 @@
-"""Gets root digests signed by a time-stamping authority. It stores nothing, so the audit archive keeps its replies.
+"""Gets root digests signed by a time-stamping authority.
+
+The authority stores nothing, so its replies are kept in the audit archive.
 
 Source: RFC 3161, sections 2.4 and 3.4.
 """
@@ -23,12 +25,15 @@ from dwd.net.http.egress import PRIVATE, EgressPolicy, posted
 
 ANSWER_BYTES_MAX = 64 * KIB
 REACH = EgressPolicy(networks=PRIVATE)
-"""Plain HTTP is usual here, and does no harm: the request is a digest, and the answer is signed."""
+"""The egress policy for time-stamping authorities.
+
+Plain HTTP is common for them, and is safe: the request is only a digest, and the response is signed.
+"""
 
 
 @frozen
 class TimestampAnchor:
-    """Implements `Anchor`. `folder` is its prefix in the audit archive."""
+    """An `Anchor` that uses a time-stamping authority. Its replies are archived under the prefix `folder`."""
 
     url: str
     authority: bytes
@@ -40,7 +45,7 @@ class TimestampAnchor:
         trusted = _parse_certificates(self.authority)
         request, nonce = await asyncio.to_thread(_build_request, root)
         answer = await self._post(request)
-        await asyncio.to_thread(_require_stamp, answer, root.digest, trusted, nonce)
+        await asyncio.to_thread(_verify_timestamp, answer, root.digest, trusted, nonce)
         await self.archive.put((await self.archive.open()).value, self.folder + file_stem(root), "tsr", answer)
 
     async def held(self) -> AsyncGenerator[tuple[int, bytes], None]:
@@ -48,7 +53,7 @@ class TimestampAnchor:
         async with aclosing(self.archive.entries(self.folder)) as entries:
             async for entry in entries:
                 number, digest = read_anchor(entry.key)
-                await asyncio.to_thread(_require_stamp, await self.archive.read(entry), digest, trusted, None)
+                await asyncio.to_thread(_verify_timestamp, await self.archive.read(entry), digest, trusted, None)
                 yield number, digest
 
     async def _post(self, request: bytes) -> bytes:
@@ -89,7 +94,7 @@ def _build_request(root: Root) -> tuple[bytes, int | None]:
     return request.as_bytes(), request.nonce
 
 
-def _require_stamp(answer: bytes, digest: bytes, trusted: list[x509.Certificate], nonce: int | None) -> None:
+def _verify_timestamp(answer: bytes, digest: bytes, trusted: list[x509.Certificate], nonce: int | None) -> None:
     from rfc3161_client import VerificationError, VerifierBuilder, decode_timestamp_response  # noqa: PLC0415
 
     try:

@@ -1,4 +1,7 @@
-"""Builds the anchors of the audit log. It is loaded once there is one, or when the audit API is used."""
+"""Builds the audit log's anchors, which store its Merkle roots externally.
+
+This module is loaded once an anchor is configured, or when the audit API is used.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,7 @@ def anchors_of(context: FeatureContext) -> Anchors:
     meta, clock, retention = context.meta, context.clock, retention_context(context)
     archive, reader = retention.archive, retention.history.reader
 
-    def locked_until() -> int:
+    def compute_lock_expiry() -> int:
         return clock.unix_ms() + 1000 * years_seconds(archive.years())
 
     def open_anchor(name: str, row: AnchorRow) -> Anchor:
@@ -40,7 +43,7 @@ def anchors_of(context: FeatureContext) -> Anchors:
                     place=row.place,
                     cluster=context.cluster,
                     remotes=context.get(Remotes),
-                    locked_until=locked_until,
+                    locked_until=compute_lock_expiry,
                     restarts=row.restarts,
                 )
             case AnchorKind.TIMESTAMP:

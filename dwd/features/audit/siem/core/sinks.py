@@ -38,13 +38,13 @@ class Cursor:
     """A sink's delivery position in the audit log."""
 
     next: int = 1
-    """The sequence number of the first record that it is not known to have."""
+    """The sequence number of the first record that the sink has not confirmed."""
     failure: str = ""
     failing_since_ms: int = 0
     previous: bytes = field(default=b"", compare=False)
     """The hash of the record before `next`, if known. It reveals that a recovery has reused that number."""
     taken_ms: int = field(default=0, compare=False)
-    """The approximate time at which that record was appended."""
+    """The approximate time at which the record before `next` was appended."""
 
     def without_failure(self) -> Cursor:
         return replace(self, failure="", failing_since_ms=0)
@@ -129,7 +129,10 @@ def validate_sink(sink: Sink, secret: str) -> Sink:
 
 
 def vendor_port(sink: Sink) -> int | None:
-    """Returns the vendor's default port if the HTTPS endpoint names none. Such an endpoint may also mean 443."""
+    """Returns the vendor's default port for an HTTPS endpoint without a port, and otherwise None.
+
+    Such an endpoint is ambiguous, because it may also mean port 443.
+    """
     match = _ENDPOINT.fullmatch(sink.endpoint.lower())
     return _PORTS[sink.kind] if match and match[1] == "https" and not match[3] else None
 
